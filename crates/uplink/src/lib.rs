@@ -41,7 +41,7 @@ pub use session::{Host, Session};
 /// The name of the protocol in the header `Upgrade`. Its number rises with each change in the bytes
 /// of a message, or in the settings that a hello has. A standby whose owner has another number gets
 /// no uplink, and proxies all requests.
-pub const PROTOCOL: &str = "headwater-uplink/6";
+pub const PROTOCOL: &str = "headwater-uplink/7";
 
 /// The most calls of an uplink without a reply. Further ones wait at the standby.
 const CALLS_MAX: usize = 8192;
