@@ -48,6 +48,7 @@ async def test_each_write_needs_the_lease_and_nothing_else_does(async_client, na
         lambda: stream.close(),
         lambda: stream.close(1),
         lambda: stream.delete(),
+        lambda: stream.merge_attrs({"a": 1}),
         lambda: stream.set_attrs({"a": 1}),
         lambda: stream.set_retention_rule("max-age=1d"),
         lambda: other.publish_snapshot(offset, b"1"),

@@ -280,5 +280,5 @@ async def test_at_a_gap_a_state_handle_does_not_advise_to_skip_it(client, name):
     await until(lambda: stream.head().snapshot_is_placeholder)
     with pytest.raises(HeadwaterError, match="skip_gaps=True"):
         next(stream.read(bootstrap=True))
-    with pytest.raises(HeadwaterError, match=r"covers them$"):
+    with pytest.raises(HeadwaterError, match=r"covers them \(stream [^)]*\)$"):
         stream.state(SUM).load()

@@ -184,6 +184,12 @@ async def test_a_writer_fails_if_an_earlier_one_had_its_epoch(
     await run(2, now)
 
 
+def test_merging_attributes_leaves_the_others(stream):
+    stream.set_attrs({"status": "open", "title": "old", "tags": {"a": 1}})
+    stream.merge_attrs({"title": None, "tags": {"b": 2}})
+    assert stream.attrs() == {"status": "open", "tags": {"b": 2}}
+
+
 def test_another_writer_does_not_hide_that_an_epoch_is_in_use(stream, route):
     with stream.writer(producer=("sensor", 1)) as writer:
         writer.append("monday")

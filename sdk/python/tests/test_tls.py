@@ -1,8 +1,10 @@
 """A server whose certificate no authority has signed."""
 
+import asyncio
 import signal
 import subprocess
 import sys
+from contextlib import closing
 
 import pytest
 from aiohttp import ClientResponse
@@ -47,6 +49,35 @@ async def test_both_clients_trust_the_systems_store_and_certifis_list(server, mo
         assert (await client.request("GET", "/-/me")).status == 200
     with Headwater(server.url) as client:
         assert client.request("GET", "/-/me").status == 200
+
+
+async def test_a_blocking_client_tunnels_through_a_proxy(server, trusted_url, monkeypatch):
+    async def copy(reader, writer):
+        with closing(writer):
+            while data := await reader.read(1 << 16):
+                writer.write(data)
+
+    async def tunnel(reader, writer):
+        heads.append(await reader.readuntil(b"\r\n\r\n"))
+        from_server, to_server = await asyncio.open_connection("127.0.0.1", server.port)
+        writer.write(b"HTTP/1.1 200 OK\r\n\r\n")
+        await asyncio.gather(
+            copy(reader, to_server), copy(from_server, writer), return_exceptions=True
+        )
+        ended.set()
+
+    def request():
+        with Headwater(trusted_url, retry_for=0) as client:
+            return client.request("GET", "/-/me").status
+
+    heads, ended = [], asyncio.Event()
+    async with await asyncio.start_server(tunnel, "127.0.0.1") as proxy:
+        monkeypatch.setenv("https_proxy", f"u:p@127.0.0.1:{proxy.sockets[0].getsockname()[1]}")
+        monkeypatch.setenv("no_proxy", "other")
+        assert await asyncio.to_thread(request) == 200
+        await ended.wait()
+    assert heads[0].startswith(b"CONNECT ")
+    assert b"Proxy-Authorization: Basic dTpw\r\n" in heads[0]
 
 
 def test_a_cancelled_request_leaves_no_error_for_the_next(server, trusted_url, monkeypatch):

@@ -5,7 +5,6 @@ import ssl
 import urllib.request
 from functools import lru_cache
 
-import certifi
 from yarl import URL
 
 from .urls import parse_server_url
@@ -38,6 +37,9 @@ class Network:
                 raise TypeError("tls must be an ssl.SSLContext, created after any monkey patching")
             return self._own_tls
         if not isinstance(self._default_tls, ssl.SSLContext):
+            # The import takes long, and plain HTTP does not need it.
+            import certifi
+
             variables = os.environ.get("SSL_CERT_FILE"), os.environ.get("SSL_CERT_DIR")
             self._default_tls = _default_tls(certifi.where(), variables, ssl.SSLContext)
         return self._default_tls
