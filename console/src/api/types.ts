@@ -543,6 +543,11 @@ export interface components {
             prefix: string;
             /** Format: int64 */
             producer_count: number;
+            /**
+             * Format: int64
+             * @description The most producers that the stream may have now, apart from temporary ones.
+             */
+            producer_limit: number;
             producers: components["schemas"]["Producer"][];
         };
         ProducerStamp: {
