@@ -1,26 +1,32 @@
 //! Appending and closing.
+//!
+//! The application's calls wait in `order`, which makes each `round` of them an attempt. All other
+//! appends are retried by a `sender`. Then `send` chooses the request of an attempt: `alone` to the
+//! stream's URL, or `shared` with the appends that wait in the `bucket_queue`.
 
 mod alone;
 mod atomic;
-mod queue;
+mod bucket_queue;
+mod order;
+mod round;
+mod send;
+mod sender;
 mod shared;
 mod spacing;
 
 use std::sync::Arc;
 
-use http::Method;
 use serde_json::value::RawValue;
-use tokio::sync::oneshot;
 use tokio::time::Instant;
 
 pub(crate) use self::atomic::{AtomicSender, Conditional};
-use self::queue::{Turn, can_join};
-use self::shared::Outcome;
-use crate::error::{FENCED_CODE, Result};
+use self::round::Call;
+use self::sender::Sender;
+use crate::error::Result;
 use crate::message::{self, Message};
 use crate::producer::{Producer, Slot};
-use crate::retry::{Attempt, Failure, Kind, Patience};
-use crate::session::AppendMode;
+use crate::request::Request;
+use crate::retry::{Attempt, Patience};
 use crate::stream::AsyncStream;
 
 /// Larger appends are sent alone.
@@ -58,8 +64,8 @@ pub struct Appended {
 }
 
 impl Appended {
-    /// One whose place is unknown.
-    fn duplicate(incarnation: Option<String>) -> Self {
+    /// A duplicate whose place in the stream is unknown.
+    fn unplaced(incarnation: Option<String>) -> Self {
         Self {
             offset: String::new(),
             duplicate: true,
@@ -74,6 +80,9 @@ impl Appended {
 
 impl AsyncStream {
     /// Stores a message, once.
+    ///
+    /// A client stores a stream's appends in the order in which their futures are first polled, as
+    /// by `join_all`. With your own HTTP client and no token, use a [writer](Self::writer) for that.
     ///
     /// Fails with `STREAM_NOT_FOUND` or `STREAM_CLOSED` unless the stream exists and is open.
     ///
@@ -104,34 +113,41 @@ impl AsyncStream {
         messages: impl IntoIterator<Item = impl Into<Message>>,
         options: AppendOptions<'_>,
     ) -> Result<Appended> {
-        let messages = messages.into_iter().map(Into::into).collect();
-        let mut sender = self.prepare_append(messages, options, None)?;
-        let is_plain = options.expect_offset.is_none() && options.key.is_none() && !options.close;
-        sender.may_join = is_plain && can_join(&sender.append);
-        sender.send(self.session.patience()).await
+        order::store(self.call(messages.into_iter().map(Into::into).collect(), options)?).await
     }
 
-    pub(crate) fn prepare_append(
+    /// Ends the stream for all writers and readers, after the earlier appends of this client.
+    pub async fn close(&self) -> Result<()> {
+        let content = Content { close: true, ..Content::default() };
+        order::store(Call::new(self, content, None)).await.map(drop)
+    }
+
+    /// Appends without waiting for the application's calls, and without holding them up.
+    pub(crate) async fn append_at_once(
+        &self,
+        message: Message,
+        options: AppendOptions<'_>,
+    ) -> Result<Appended> {
+        self.call(vec![message], options)?.store_at_once().await
+    }
+
+    fn call(&self, messages: Vec<Message>, options: AppendOptions<'_>) -> Result<Call> {
+        let key = options.key.map(|key| Producer::new(key, 0));
+        Ok(Call::new(self, self.checked_content(messages, options)?, key))
+    }
+
+    fn checked_content(
         &self,
         messages: Vec<Message>,
         options: AppendOptions<'_>,
-        attrs: Option<&RawValue>,
-    ) -> Result<Sender> {
+    ) -> Result<Content> {
         message::check(&messages, &self.content_type)?;
-        let content = Content {
+        Ok(Content {
             messages: messages.into(),
-            is_batch: false,
             expect_offset: options.expect_offset.map(str::to_owned),
             close: options.close,
-            attrs: attrs.map(RawValue::to_owned),
-        };
-        let producer = options.key.map(|key| Producer::new(key, 0));
-        self.sender(content, producer)
-    }
-
-    /// Ends the stream for all writers and readers.
-    pub async fn close(&self) -> Result<()> {
-        self.request(Method::POST).header("stream-closed", "true").send().await.map(drop)
+            ..Content::default()
+        })
     }
 
     /// Appends checked messages as `producer`, or as one from the pool.
@@ -141,33 +157,11 @@ impl AsyncStream {
         producer: Option<Producer>,
         patience: Patience,
     ) -> Result<Appended> {
-        let mut sender = self.sender(content, producer)?;
-        sender.send(patience).await
-    }
-
-    fn sender(&self, content: Content, producer: Option<Producer>) -> Result<Sender> {
-        let is_alone = (content.has_many_numbers() && producer.is_some())
-            || content.messages.is_empty()
-            || content.bytes() > MAX_SHARED_BYTES;
-        let (producer, slot) = if let Some(producer) = producer {
-            (producer, None)
-        } else {
-            let (producer, slot) = self.session.settings.producers.take(&self.path)?;
-            (producer, Some(slot))
-        };
-        Ok(Sender {
-            append: Arc::new(Append { stream: self.clone(), content, producer }),
-            route: if is_alone { Route::Alone } else { Route::Any },
-            may_join: false,
-            place_in_line: None,
-            was_shared: false,
-            first_attempt: None,
-            _slot: slot,
-        })
+        Sender::new(self, content, producer)?.send(patience).await
     }
 }
 
-#[derive(Default)]
+#[derive(Default, Clone)]
 pub(crate) struct Content {
     /// A writer keeps them, to find a duplicate in the stream.
     pub(crate) messages: Arc<[Message]>,
@@ -180,13 +174,16 @@ pub(crate) struct Content {
 }
 
 impl Content {
-    /// A batch takes a producer's number for each message, and `/-/append` one for all. So its
-    /// retries stay on one route, unless `/-/append` is refused.
+    /// Whether it is a batch, which alone takes a producer's number for each message.
     fn has_many_numbers(&self) -> bool {
         self.is_batch && self.messages.len() > 1
     }
 
-    /// With the length before each message, and with the attributes.
+    fn fits_shared_request(&self) -> bool {
+        !self.messages.is_empty() && self.bytes() <= MAX_SHARED_BYTES
+    }
+
+    /// The size with the length before each message, and with the attributes.
     fn bytes(&self) -> usize {
         let frames = self.messages.iter().map(|message| message.0.len() + size_of::<u32>());
         frames.chain(self.attrs.as_ref().map(|attrs| attrs.get().len())).sum()
@@ -197,128 +194,50 @@ struct Append {
     stream: AsyncStream,
     content: Content,
     producer: Producer,
+    can_share: bool,
 }
 
-/// One attempt of an append.
+impl Append {
+    /// Without a `producer`, the append gets one from the pool, and keeps it as long as the slot.
+    fn new(
+        stream: &AsyncStream,
+        content: Content,
+        producer: Option<Producer>,
+    ) -> Result<(Arc<Self>, Option<Slot>)> {
+        // The numbers of the caller's producer must not depend on the route.
+        let keeps_numbers = content.has_many_numbers() && producer.is_some();
+        let can_share = content.fits_shared_request() && !keeps_numbers;
+        let (producer, slot) = if let Some(producer) = producer {
+            (producer, None)
+        } else {
+            let (producer, slot) = stream.session.settings.producers.take(&stream.path)?;
+            (producer, Some(slot))
+        };
+        Ok((Arc::new(Self { stream: stream.clone(), content, producer, can_share }), slot))
+    }
+}
+
+/// An append as one attempt sends it.
 #[derive(Clone)]
-struct Try {
+struct Outgoing {
     append: Arc<Append>,
-    /// `None` if this is the first one.
+    /// When the first attempt began. `None` if this is the first one.
     first_attempt: Option<Instant>,
+    /// The caller's token, if the token function has been called for it already.
+    token: Option<Arc<str>>,
 }
 
-impl Try {
-    /// With it, the server can tell whether it has forgotten the first attempt.
+impl Outgoing {
+    async fn authorize(&self, request: &Request) -> Attempt<Arc<str>> {
+        match &self.token {
+            Some(token) => Ok(token.clone()),
+            None => request.authorize().await,
+        }
+    }
+
+    /// With this age, the server can tell whether it has forgotten the first attempt.
     fn retry_age_ms(&self) -> Option<u128> {
         let began = self.first_attempt.filter(|_| self.append.producer.is_temporary())?;
         Some(began.elapsed().as_millis() + 1)
-    }
-}
-
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Route {
-    Any,
-    Alone,
-    Shared,
-}
-
-/// Chooses the route of each attempt.
-pub(crate) struct Sender {
-    append: Arc<Append>,
-    route: Route,
-    /// Whether its first attempt may become part of another append.
-    may_join: bool,
-    /// A joined append gets its first turn from the request for which it was made.
-    place_in_line: Option<oneshot::Receiver<Turn>>,
-    /// Whether `/-/append` may have stored it with the next epoch.
-    was_shared: bool,
-    first_attempt: Option<Instant>,
-    _slot: Option<Slot>,
-}
-
-impl Sender {
-    pub(crate) async fn send(&mut self, patience: Patience) -> Result<Appended> {
-        self.send_with(patience, |_| {}).await
-    }
-
-    /// Lets `before_retry` replace the append with one of the same producer.
-    async fn send_with(
-        &mut self,
-        patience: Patience,
-        mut before_retry: impl FnMut(&mut Arc<Append>),
-    ) -> Result<Appended> {
-        let mut retry = self.append.stream.session.retry(patience);
-        let began = Instant::now();
-        loop {
-            match Box::pin(self.attempt()).await {
-                Ok(appended) => return Ok(appended),
-                Err(failure) => retry.wait(failure).await?,
-            }
-            self.first_attempt = Some(began);
-            before_retry(&mut self.append);
-        }
-    }
-
-    pub(crate) fn has_retried(&self) -> bool {
-        self.first_attempt.is_some()
-    }
-
-    async fn attempt(&mut self) -> Attempt<Appended> {
-        let this = Try { append: self.append.clone(), first_attempt: self.first_attempt };
-        let AsyncStream { session, path, .. } = &this.append.stream;
-        let mode = session.settings.append_mode();
-        if mode == AppendMode::AloneWithLimit {
-            let _place = session.request_limit.enter(&path.scope, session.settings.timeout).await?;
-            return alone::send(&this).await;
-        }
-        let shared_route = shared::route(path);
-        let sent_at = Instant::now();
-        let may_join = self.may_join && !self.has_retried();
-        let turn = match self.route {
-            _ if let Some(turn) = self.place_in_line.take() => Some(queue::wait(turn).await),
-            Route::Shared => {
-                let outcome = shared::send(session, &shared_route, &[&this]).await.pop();
-                Some(Turn::Shared(outcome.unwrap_or_else(Outcome::lost)))
-            }
-            Route::Any if mode == AppendMode::Shared && !session.pauses.has(&shared_route) => {
-                Some(queue::enter(session, &shared_route, this.clone(), may_join).await)
-            }
-            Route::Any | Route::Alone => None,
-        };
-        let keeps_route = this.append.content.has_many_numbers();
-        let _permit = match turn {
-            Some(Turn::Shared(Outcome::Sent(result))) => {
-                if keeps_route {
-                    (self.route, self.was_shared) = (Route::Shared, true);
-                }
-                return result;
-            }
-            Some(Turn::Shared(Outcome::Forbidden(failure, token))) => {
-                let settings = &session.settings;
-                if !settings.credentials.has_other_than(&token, sent_at, settings.timeout).await {
-                    return Err(failure);
-                }
-                None
-            }
-            Some(Turn::Joined(part)) => match part.result().await {
-                // The joined append has had all retries.
-                Some(result) => {
-                    return result.map_err(|error| Failure { error, kind: Kind::Final });
-                }
-                None => None,
-            },
-            Some(Turn::Alone(permit)) => Some(permit),
-            Some(Turn::Shared(Outcome::Refused)) | None => None,
-        };
-        if keeps_route {
-            self.route = Route::Alone;
-        }
-        match alone::send(&this).await {
-            // Only writers send batches, and they do not use the offset of a duplicate.
-            Err(failure) if self.was_shared && failure.error.code() == Some(FENCED_CODE) => {
-                Ok(Appended::duplicate(None))
-            }
-            result => result,
-        }
     }
 }

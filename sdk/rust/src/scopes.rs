@@ -147,7 +147,7 @@ impl AsyncStream {
 
     async fn append_scopes(&self, list: &List, offset: &str) -> Result<()> {
         let options = AppendOptions { expect_offset: Some(offset), ..Default::default() };
-        let mut no_room = match self.append_with([list.message.clone()], options).await {
+        let mut no_room = match self.append_at_once(list.message.clone(), options).await {
             Err(error) if error.status() == Some(507) => error,
             result => return result.map(drop),
         };

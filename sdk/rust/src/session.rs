@@ -50,20 +50,28 @@ impl Settings {
     /// Whether two calls can have different credentials. Otherwise the client is one identity.
     pub(crate) fn credential_varies(&self) -> bool {
         match &self.credentials {
-            Credentials::Fixed(token) => {
-                token.is_empty() && matches!(self.transport, Transport::Own(_))
-            }
+            Credentials::Fixed(token) => token.is_empty() && self.has_own_transport(),
             Credentials::Renewed(_) => false,
             Credentials::EachRequest(_) | Credentials::Uncached(_) => true,
         }
     }
 
-    pub(crate) fn append_mode(&self) -> AppendMode {
-        match (self.multiplex, &self.credentials) {
-            (Some(false), _) | (_, Credentials::EachRequest(_)) => AppendMode::Alone,
-            (None, _) if self.credential_varies() => AppendMode::AloneWithLimit,
-            _ => AppendMode::Shared,
-        }
+    /// Whether the application has passed its own HTTP client.
+    pub(crate) fn has_own_transport(&self) -> bool {
+        matches!(self.transport, Transport::Own(_))
+    }
+
+    /// Whether one request may have the appends of several streams and callers.
+    pub(crate) fn shares_appends(&self) -> bool {
+        !matches!(self.credentials, Credentials::EachRequest(_))
+            && self.multiplex.unwrap_or_else(|| !self.credential_varies())
+    }
+
+    /// Whether each request for appends takes a place of the [`RequestLimit`].
+    pub(crate) fn limits_appends(&self) -> bool {
+        !matches!(self.credentials, Credentials::EachRequest(_))
+            && self.multiplex.is_none()
+            && self.credential_varies()
     }
 
     /// Whether one request may read several streams.
@@ -76,15 +84,6 @@ impl Settings {
         self.groups_reads()
             && matches!(self.credentials, Credentials::Fixed(_) | Credentials::Renewed(_))
     }
-}
-
-/// How concurrent appends to a bucket are sent.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum AppendMode {
-    Shared,
-    Alone,
-    /// Each takes a place of the [`RequestLimit`].
-    AloneWithLimit,
 }
 
 pub(crate) struct SessionState {

@@ -106,8 +106,8 @@ export default {
   },
 
   async "concurrent appends to one stream are stored once through a lost response"(context) {
-    const [call, path] = [await slowClient(context), await context.stream()]
-    context.proxy.inject(SHARED, afterServer(drop))
+    const [call, path] = [await context.client(), await context.stream()]
+    context.proxy.inject(/^POST/, afterServer(drop), pass, afterServer(drop))
     await Promise.all(range(30).map((number) => call("append", { path, messages: [number] })))
     const stored = await context.stored(path)
     assert.deepEqual(

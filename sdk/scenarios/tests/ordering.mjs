@@ -32,7 +32,7 @@ const withResults =
 
 async function tenThousand(context, callOf, options) {
   const { bucket, client, direct, proxy, server } = context
-  const { token } = await context.key(`${bucket}:append`)
+  const { token } = await context.key(`${bucket}:append,create`)
   const [call, path] = [await client({ token, ...options }), await context.stream()]
   const hasKeys = callOf !== plain
   // Joined calls count once, so only appends with keys can be refused in the middle of a request.

@@ -128,6 +128,6 @@ impl AsyncBucket {
         let end = Message::json(&AnswerEvent::End { reason: EndReason::Interrupted })?;
         // The condition spares each answer that has got a token since the first listing.
         let options = AppendOptions { expect_offset: Some(&entry.offset), key: None, close: true };
-        answer.append_with([end], options).await.map(|_| identity(&entry))
+        answer.append_at_once(end, options).await.map(|_| identity(&entry))
     }
 }

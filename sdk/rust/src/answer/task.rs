@@ -55,7 +55,7 @@ impl Task {
 
     async fn write(&self) -> Result<EndReason> {
         let first = AppendOptions { expect_offset: Some("-1"), ..AppendOptions::default() };
-        self.stream.append_with([Message::json(&AnswerEvent::Start)?], first).await?;
+        self.stream.append_at_once(Message::json(&AnswerEvent::Start)?, first).await?;
         let heartbeat = Heartbeat::start(&self.stream, self.writer.clone());
         self.report.send_replace(Progress::Started);
         let result = self.write_end().await;

@@ -6,7 +6,7 @@ use http::{Method, StatusCode};
 use serde::Deserialize;
 
 use super::shared::{self, Grouping};
-use super::{Append, Appended, Try};
+use super::{Append, Appended, Outgoing};
 use crate::error::HeadwaterError;
 use crate::form::MAY_BE_STORED;
 use crate::message::{encode, push_frame};
@@ -22,12 +22,14 @@ struct FrameResult {
     stream_record_next: Option<u64>,
 }
 
-pub(super) async fn send(this: &Try) -> Attempt<Appended> {
-    let Append { stream, content, producer } = &*this.append;
+pub(super) async fn send(this: &Outgoing) -> Attempt<Appended> {
+    let Append { stream, content, producer, .. } = &*this.append;
+    if content.close && content.messages.is_empty() {
+        return Box::pin(close(this)).await;
+    }
     // The URL of the stream would store the messages without the attributes.
     if content.attrs.is_some() {
-        let (route, tries) = (shared::route(&stream.path), [this]);
-        let exchange = shared::exchange(&stream.session, &route, &tries, Grouping::Independent);
+        let exchange = shared::exchange(slice::from_ref(this), Grouping::Independent);
         let (mut results, _token) = Box::pin(exchange).await?;
         return results.pop().ok_or_else(broken_off)?.of(&this.append);
     }
@@ -48,7 +50,7 @@ pub(super) async fn send(this: &Try) -> Attempt<Appended> {
         .header("producer-epoch", producer.epoch.to_string().as_str())
         .header("producer-seq", producer.seq.to_string().as_str());
     // The wait for a token counts in the age.
-    let token = request.authorize().await?;
+    let token = this.authorize(&request).await?;
     let age = this.retry_age_ms().map(|age| age.to_string());
     let request = request.query("retry_age_ms", age.as_deref());
     let (head, body) = request.open_with(token).await?.into_parts();
@@ -70,8 +72,19 @@ pub(super) async fn send(this: &Try) -> Attempt<Appended> {
     })
 }
 
+/// A close without a message can be repeated, so it needs no producer.
+async fn close(this: &Outgoing) -> Attempt<Appended> {
+    let Append { stream, content, .. } = &*this.append;
+    let request = (stream.request(Method::POST).header("stream-closed", "true"))
+        .header("stream-expected-offset", content.expect_offset.as_deref());
+    let (head, body) = request.open_with(this.authorize(&request).await?).await?.into_parts();
+    body.collect().await?;
+    let offset = next_offset(&head.headers).unwrap_or_default();
+    Ok(Appended { offset, duplicate: false, ..Appended::unplaced(incarnation(&head.headers)) })
+}
+
 fn batch_result(frames: Vec<FrameResult>, incarnation: Option<String>) -> Attempt<Appended> {
-    let mut appended = Appended::duplicate(incarnation);
+    let mut appended = Appended::unplaced(incarnation);
     for frame in frames {
         if let Some(detail) = frame.error {
             return Err(refusal(frame.status, frame.code, detail, None).into());

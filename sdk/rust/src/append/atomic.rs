@@ -5,12 +5,14 @@ use std::sync::Arc;
 use serde_json::value::RawValue;
 use tokio::time::Instant;
 
+use super::send::place_in_limit;
+use super::sender::Sender;
 use super::shared::{self, Grouping};
-use super::{AppendOptions, Appended, Sender, Try};
+use super::{AppendOptions, Appended, Content, Outgoing};
 use crate::error::Result;
 use crate::message::Message;
+use crate::producer::Producer;
 use crate::retry::{Attempt, Patience};
-use crate::session::AppendMode;
 use crate::stream::AsyncStream;
 
 /// Messages for a stream that has to end at an offset.
@@ -38,7 +40,9 @@ impl AtomicSender {
     ) -> Result<Self> {
         let prepare = |append: &Conditional<'_>| {
             let options = AppendOptions { expect_offset: Some(append.offset), key, close: false };
-            append.stream.prepare_append(append.messages.to_vec(), options, append.attrs)
+            let content = append.stream.checked_content(append.messages.to_vec(), options)?;
+            let content = Content { attrs: append.attrs.map(RawValue::to_owned), ..content };
+            Sender::new(append.stream, content, key.map(|key| Producer::new(key, 0)))
         };
         Ok(Self {
             first: prepare(first)?,
@@ -64,26 +68,19 @@ impl AtomicSender {
     }
 
     pub(crate) fn has_retried(&self) -> bool {
-        self.first.has_retried()
+        self.first.first_attempt.is_some()
     }
 
     async fn attempt(&self) -> Attempt<Vec<Appended>> {
-        let AsyncStream { session, path, .. } = &self.first.append.stream;
-        let _place = if session.settings.append_mode() == AppendMode::AloneWithLimit {
-            Some(session.request_limit.enter(&path.scope, session.settings.timeout).await?)
-        } else {
-            None
-        };
-        let tries = self.tries();
-        let tries: Vec<&Try> = tries.iter().collect();
-        let route = shared::route(path);
-        let (results, _token) = shared::exchange(session, &route, &tries, self.grouping).await?;
-        results.into_iter().zip(tries).map(|(result, this)| result.of(&this.append)).collect()
-    }
-
-    fn tries(&self) -> Vec<Try> {
+        let _place = place_in_limit(&self.first.append.stream).await?;
         let first_attempt = self.first.first_attempt;
-        let senders = [&self.first].into_iter().chain(&self.others);
-        senders.map(|sender| Try { append: Arc::clone(&sender.append), first_attempt }).collect()
+        let outgoing = |sender: &Sender| Outgoing {
+            append: Arc::clone(&sender.append),
+            first_attempt,
+            token: None,
+        };
+        let group: Vec<_> = [&self.first].into_iter().chain(&self.others).map(outgoing).collect();
+        let (results, _token) = shared::exchange(&group, self.grouping).await?;
+        results.into_iter().zip(&group).map(|(result, this)| result.of(&this.append)).collect()
     }
 }

@@ -6,8 +6,9 @@ use std::time::Duration;
 use http::Method;
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
+use tokio::time::Instant;
 
-use super::{Append, Appended, Try};
+use super::{Append, Appended, Outgoing};
 use crate::error::{HeadwaterError, Result};
 use crate::lease::ENDED_CODE;
 use crate::message::{FRAMES, JSON, push_frame};
@@ -15,20 +16,39 @@ use crate::path::StreamPath;
 use crate::response::{self, broken_off, has_type, refusal};
 use crate::retry::{Attempt, Failure, Kind};
 use crate::session::Session;
+use crate::stream::AsyncStream;
 
 /// What a shared request means for one of its appends.
 #[derive(Clone)]
-pub(super) enum Outcome {
-    Sent(Attempt<Appended>),
+pub(super) enum SharedResult {
+    Decided(Attempt<Appended>),
     /// The append has got 403 with this token.
     Forbidden(Failure, Arc<str>),
     /// The request was refused as a whole, and has stored nothing.
-    Refused,
+    RequestRefused,
 }
 
-impl Outcome {
+impl SharedResult {
     pub(super) fn lost() -> Self {
-        Self::Sent(Err(broken_off().into()))
+        Self::Decided(Err(broken_off().into()))
+    }
+
+    /// `None` if the append may succeed in another request, or with another token.
+    pub(super) async fn decide(
+        self,
+        session: &Session,
+        sent_at: Instant,
+    ) -> Option<Attempt<Appended>> {
+        let settings = &session.settings;
+        match self {
+            Self::Decided(result) => Some(result),
+            Self::Forbidden(failure, token) => {
+                let has_other =
+                    settings.credentials.has_other_than(&token, sent_at, settings.timeout);
+                (!has_other.await).then_some(Err(failure))
+            }
+            Self::RequestRefused => None,
+        }
     }
 }
 
@@ -97,54 +117,66 @@ pub(super) fn route(path: &StreamPath) -> String {
     format!("/-/append{}", path.scope)
 }
 
-/// One attempt. Returns an outcome for each append.
-pub(super) async fn send(session: &Session, route: &str, tries: &[&Try]) -> Vec<Outcome> {
-    let failure = match exchange(session, route, tries, Grouping::Independent).await {
+/// False without `multiplex`, and for a while after the route was refused.
+pub(super) fn is_open(AsyncStream { session, path, .. }: &AsyncStream) -> bool {
+    session.settings.multiplex != Some(false) && !session.pauses.has(&route(path))
+}
+
+/// One attempt. Returns a result for each append.
+pub(super) async fn send(group: &[Outgoing]) -> Vec<SharedResult> {
+    let failure = match exchange(group, Grouping::Independent).await {
         Ok((results, token)) => {
-            let outcome = |(result, this): (EntryResult, &&Try)| match result.of(&this.append) {
+            let of = |(result, this): (EntryResult, &Outgoing)| match result.of(&this.append) {
                 Err(failure) if failure.error.status() == Some(403) => {
-                    Outcome::Forbidden(failure, token.clone())
+                    SharedResult::Forbidden(failure, token.clone())
                 }
-                result => Outcome::Sent(result),
+                result => SharedResult::Decided(result),
             };
-            return results.into_iter().zip(tries).map(outcome).collect();
+            return results.into_iter().zip(group).map(of).collect();
         }
         Err(failure) => failure,
     };
     if !matches!(failure.kind, Kind::Final | Kind::Lasting) {
-        return vec![Outcome::Sent(Err(failure)); tries.len()];
+        return vec![SharedResult::Decided(Err(failure)); group.len()];
     }
-    // These are about one of the appends or their lease, not about the route.
-    if !matches!(failure.error.status(), Some(400 | 413)) && !failure.error.has_code(&[ENDED_CODE])
-    {
-        session.pauses.add(route);
+    if let Some(first) = group.first() {
+        // These refusals are about an append, the lease or one caller's token, not about the route.
+        let is_of_appends = match failure.error.status() {
+            Some(400 | 413) => true,
+            Some(401 | 403) => first.token.is_some(),
+            _ => failure.error.has_code(&[ENDED_CODE]),
+        };
+        if !is_of_appends {
+            first.append.stream.session.pauses.add(&route(&first.append.stream.path));
+        }
     }
-    vec![Outcome::Refused; tries.len()]
+    vec![SharedResult::RequestRefused; group.len()]
 }
 
-/// Also returns the token of the request. The lease of one append covers all of them.
+/// Also returns the token of the request. The appends have one client and one bucket, and the lease
+/// of one covers all of them.
 pub(super) async fn exchange(
-    session: &Session,
-    route: &str,
-    tries: &[&Try],
+    group: &[Outgoing],
     grouping: Grouping,
 ) -> Attempt<(Vec<EntryResult>, Arc<str>)> {
-    let lease = tries.iter().find_map(|this| this.append.stream.lease.as_ref());
-    let request = session.request(Method::POST, route).leased(lease);
+    let first = group.first().ok_or_else(broken_off)?;
+    let AsyncStream { session, path, .. } = &first.append.stream;
+    let lease = group.iter().find_map(|this| this.append.stream.lease.as_ref());
+    let request = session.request(Method::POST, &route(path)).leased(lease);
     // The wait for a token counts in the ages.
-    let token = request.authorize().await?;
-    let request = request.body(FRAMES, encode(tries, grouping)?);
+    let token = first.authorize(&request).await?;
+    let request = request.body(FRAMES, encode(group, grouping)?);
     let (head, body) = request.open_with(token.clone()).await?.into_parts();
     if !has_type(&head.headers, JSON) {
         return Err(HeadwaterError::bad_connection("the response has no results").into());
     }
     let Results { results } = response::json(&body.collect().await?)?;
-    if results.len() == tries.len() { Ok((results, token)) } else { Err(broken_off().into()) }
+    if results.len() == group.len() { Ok((results, token)) } else { Err(broken_off().into()) }
 }
 
-fn encode(tries: &[&Try], grouping: Grouping) -> Result<Vec<u8>> {
-    let entries = tries.iter().enumerate().map(|(index, this)| {
-        let Append { stream, content, producer } = &*this.append;
+fn encode(group: &[Outgoing], grouping: Grouping) -> Result<Vec<u8>> {
+    let entries = group.iter().enumerate().map(|(index, this)| {
+        let Append { stream, content, producer, .. } = &*this.append;
         let has_producer = index == 0 || grouping != Grouping::AtomicWithKey;
         Entry {
             stream: &stream.path.name,
@@ -167,7 +199,7 @@ fn encode(tries: &[&Try], grouping: Grouping) -> Result<Vec<u8>> {
     let head = serde_json::to_vec(&Appends { appends: entries.collect(), atomic });
     let mut body = Vec::new();
     push_frame(&mut body, &head.map_err(HeadwaterError::bad_argument)?);
-    for message in tries.iter().flat_map(|this| this.append.content.messages.iter()) {
+    for message in group.iter().flat_map(|this| this.append.content.messages.iter()) {
         push_frame(&mut body, &message.0);
     }
     Ok(body)

@@ -1,13 +1,14 @@
 //! The operations, with the asynchronous client.
 
 use std::collections::BTreeMap;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
+use futures_util::future::join_all;
 use futures_util::{FutureExt as _, StreamExt as _, TryStreamExt as _, stream};
 use headwater_client::{
-    AsyncHeadwater, AsyncStateHandle, BoxError, Delivery, HeadwaterError, ListOptions, Result,
-    update_all,
+    AsyncHeadwater, AsyncStateHandle, AsyncStream, BoxError, Delivery, HeadwaterError, ListOptions,
+    Result, update_all,
 };
 use serde_json::{Value, json};
 use tokio::task::spawn_blocking;
@@ -40,11 +41,33 @@ pub(crate) fn client(call: &Call) -> AsyncHeadwater {
         Some("token") => {
             client.with_token_function(|| async { Ok(caller::token()) }).cache_token(false)
         }
+        Some("slow token") => {
+            let calls = AtomicU64::new(0);
+            let function = move || {
+                let pause = Duration::from_millis(calls.fetch_add(7, Ordering::Relaxed) % 20);
+                sleep(pause).map(|()| Ok(caller::token()))
+            };
+            client.with_token_function(function).cache_token(false)
+        }
         Some(_) => client.with_http_client(AsCaller::new("")),
         None => client,
     };
     client = call.multiplex.into_iter().fold(client, AsyncHeadwater::multiplex);
     call.headers.iter().fold(client, |client, (name, value)| client.with_header(name, value))
+}
+
+async fn append_each(stream: &AsyncStream, call: &Call) -> Value {
+    let status_of = |part: Call| {
+        caller::CALLER.scope(part.caller.clone().unwrap_or_default(), async move {
+            let result = if part.close {
+                stream.close().await
+            } else {
+                stream.append_with(part.messages(), part.append_options()).await.map(drop)
+            };
+            result.err().map(|error| error.status().unwrap_or_default())
+        })
+    };
+    json!(join_all(call.calls.iter().map(|part| status_of(call.part(part)))).await)
 }
 
 pub(crate) async fn run(client: &AsyncHeadwater, call: &Call) -> Result<Value> {
@@ -65,6 +88,7 @@ pub(crate) async fn run(client: &AsyncHeadwater, call: &Call) -> Result<Value> {
         "append" => {
             stream()?.append_with(call.messages(), call.append_options()).await?.offset.into()
         }
+        "append_each" => append_each(&stream()?, call).await,
         "write" => {
             let writer = match &call.producer {
                 Some(id) => stream()?.writer_as(id, call.epoch.unwrap_or(1)),

@@ -57,6 +57,8 @@ pub(crate) struct Call {
     pub(crate) create: bool,
     pub(crate) concurrency: Option<usize>,
     pub(crate) load_url: String,
+    pub(crate) calls: Vec<Call>,
+    pub(crate) close: bool,
     handler_url: Option<String>,
     events: Vec<Vec<Value>>,
     limit: Option<usize>,
@@ -99,6 +101,12 @@ impl Call {
             _ => value.clone().into(),
         };
         self.messages.iter().map(decode).collect()
+    }
+
+    /// One of `calls`, with what it takes from this request.
+    pub(crate) fn part(&self, part: &Self) -> Self {
+        let caller = part.caller.clone().or_else(|| self.caller.clone());
+        Self { caller, content_type: self.content_type.clone(), ..part.clone() }
     }
 
     pub(crate) fn create_options(&self) -> CreateOptions<'_> {

@@ -1,40 +1,30 @@
 //! The appends that wait for a request of their bucket. A lease covers a whole request, so each
 //! lease has its own queue.
 
-mod join;
-
 use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::{iter, mem};
 
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
 use tokio::time::{Instant, timeout_at};
 
-pub(super) use self::join::can_join;
-use self::join::{Callers, Part};
-use super::Try;
-use super::shared::{self, Outcome};
+use super::Outgoing;
+use super::shared::{self, SharedResult};
 use super::spacing::{burst, spacing};
-use crate::session::Session;
+use crate::stream::AsyncStream;
 
-const MAX_REQUEST_APPENDS: usize = 1000;
+pub(super) const MAX_REQUEST_APPENDS: usize = 1000;
 /// With the names and producers, a request stays below the 1 MiB that many proxies allow.
-const MAX_REQUEST_BYTES: usize = 512 << 10;
+pub(super) const MAX_REQUEST_BYTES: usize = 512 << 10;
 
+/// The queues with a request in flight or a waiting append.
 #[derive(Default)]
-struct Queues {
-    /// Those with a request in flight or a waiting append.
-    by_key: Mutex<HashMap<Key, Queue>>,
-    /// Set by the first success of a shared request. Another server of the protocol has no such
-    /// route, and its offsets need not count bytes.
-    is_headwater: AtomicBool,
-}
+struct Queues(Mutex<HashMap<Key, Queue>>);
 
 #[derive(Clone, PartialEq, Eq, Hash)]
 struct Key {
-    route: String,
+    scope: String,
     lease: Option<String>,
 }
 
@@ -72,38 +62,18 @@ impl Queue {
     }
 }
 
+/// The appends of one caller, which stay together and in their order.
 struct Waiting {
-    this: Try,
-    may_join: bool,
-    reply: Reply,
-}
-
-/// Tells an append its turn.
-struct Reply {
+    appends: Vec<Outgoing>,
     turn: oneshot::Sender<Turn>,
-    /// Those of a joined append. They are dropped last, so they wake to find the turn.
-    callers: Option<Callers>,
 }
 
-impl Reply {
-    fn send(self, turn: Turn) {
-        drop(self.turn.send(turn));
-    }
-
-    /// Completes when nobody waits for the append any more.
-    async fn cancelled(&mut self) {
-        match &mut self.callers {
-            Some(callers) => callers.cancelled().await,
-            None => self.turn.closed().await,
-        }
-    }
-}
-
+/// The end of a caller's wait.
 pub(super) enum Turn {
-    /// The caller sends the append itself.
-    Alone(Permit),
-    Shared(Outcome),
-    Joined(Part),
+    /// Nobody else waits, so the caller sends its appends itself.
+    OwnRequest(Permit),
+    /// A request with the appends of others has had them too.
+    Answered(Vec<SharedResult>),
 }
 
 /// Counts as a request in flight.
@@ -112,7 +82,6 @@ pub(super) struct Permit(Place);
 /// Names a queue.
 #[derive(Clone)]
 struct Place {
-    session: Session,
     queues: Arc<Queues>,
     key: Key,
 }
@@ -120,35 +89,29 @@ struct Place {
 /// The task that sends the waiting appends. If its runtime drops it, they are retried.
 struct Dispatch(Option<Place>);
 
-pub(super) async fn enter(session: &Session, route: &str, this: Try, may_join: bool) -> Turn {
-    let lease = this.append.stream.lease.as_ref().map(|lease| lease.as_str().to_owned());
-    let key = Key { route: route.to_owned(), lease };
-    let place = Place { session: session.clone(), queues: session.shared(), key };
-    let (sender, turn) = oneshot::channel();
-    let reply = Reply { turn: sender, callers: None };
+pub(super) async fn enter(stream: &AsyncStream, appends: &[Outgoing]) -> Turn {
+    let lease = stream.lease.as_ref().map(|lease| lease.as_str().to_owned());
+    let key = Key { scope: stream.path.scope.clone(), lease };
+    let place = Place { queues: stream.session.shared(), key };
     let place_in_line = place.update(|queue| {
         if queue.waiting.is_empty() && queue.end_of_pause().is_none() {
             queue.begin(1);
             return None;
         }
-        queue.waiting.push_back(Waiting { this, may_join, reply });
-        Some(queue.waiting.len())
+        let (turn, receiver) = oneshot::channel();
+        queue.waiting.push_back(Waiting { appends: appends.to_vec(), turn });
+        Some((queue.waiting.len() == 1, receiver))
     });
-    match place_in_line {
-        None => return Turn::Alone(Permit(place)),
-        Some(1) => drop(tokio::spawn(Dispatch(Some(place)).run())),
-        Some(_) => {}
+    let Some((is_first, turn)) = place_in_line else { return Turn::OwnRequest(Permit(place)) };
+    if is_first {
+        tokio::spawn(Dispatch(Some(place)).run());
     }
-    wait(turn).await
-}
-
-pub(super) async fn wait(turn: oneshot::Receiver<Turn>) -> Turn {
-    turn.await.unwrap_or_else(|_dropped| Turn::Shared(Outcome::lost()))
+    turn.await.unwrap_or_else(|_dropped| Turn::Answered(vec![SharedResult::lost(); appends.len()]))
 }
 
 impl Place {
     fn update<T>(&self, change: impl FnOnce(&mut Queue) -> T) -> T {
-        let mut queues = self.queues.by_key.lock();
+        let mut queues = self.queues.0.lock();
         let queue = queues.entry(self.key.clone()).or_default();
         let result = change(queue);
         if queue.in_flight == 0 && queue.waiting.is_empty() {
@@ -208,13 +171,14 @@ impl Drop for Dispatch {
 /// The appends of the next request, without the cancelled ones.
 fn take_group(waiting: &mut VecDeque<Waiting>) -> Vec<Waiting> {
     let mut group = Vec::new();
-    let mut bytes = 0;
+    let (mut count, mut bytes) = (0, 0);
     while let Some(next) = waiting.pop_front() {
-        if next.reply.turn.is_closed() {
+        if next.turn.is_closed() {
             continue;
         }
-        bytes += next.this.append.content.bytes();
-        if group.len() == MAX_REQUEST_APPENDS || (bytes > MAX_REQUEST_BYTES && !group.is_empty()) {
+        count += next.appends.len();
+        bytes += next.appends.iter().map(|this| this.append.content.bytes()).sum::<usize>();
+        if (count > MAX_REQUEST_APPENDS || bytes > MAX_REQUEST_BYTES) && !group.is_empty() {
             waiting.push_front(next);
             break;
         }
@@ -227,29 +191,20 @@ async fn send(permit: Permit, mut group: Vec<Waiting>) {
     if group.len() == 1
         && let Some(only) = group.pop()
     {
-        return only.reply.send(Turn::Alone(permit));
+        return drop(only.turn.send(Turn::OwnRequest(permit)));
     }
-    let is_headwater = &permit.0.queues.is_headwater;
-    if is_headwater.load(Ordering::Relaxed) {
-        group = join::by_stream(group);
-    }
-    let (tries, mut replies): (Vec<_>, Vec<_>) =
-        group.into_iter().map(|waiting| (waiting.this, waiting.reply)).unzip();
+    let appends: Vec<_> = group.iter().flat_map(|waiting| &waiting.appends).cloned().collect();
     let all_cancelled = async {
-        for reply in &mut replies {
-            reply.cancelled().await;
+        for waiting in &mut group {
+            waiting.turn.closed().await;
         }
     };
-    let tries: Vec<_> = tries.iter().collect();
-    let outcomes = tokio::select! {
-        outcomes = shared::send(&permit.0.session, &permit.0.key.route, &tries) => outcomes,
+    let mut results = tokio::select! {
+        results = shared::send(&appends) => results.into_iter(),
         () = all_cancelled => return,
     };
-    if outcomes.iter().any(|outcome| matches!(outcome, Outcome::Sent(Ok(_)))) {
-        is_headwater.store(true, Ordering::Relaxed);
-    }
     drop(permit);
-    for (reply, outcome) in replies.into_iter().zip(outcomes) {
-        reply.send(Turn::Shared(outcome));
+    for Waiting { appends, turn } in group {
+        drop(turn.send(Turn::Answered(results.by_ref().take(appends.len()).collect())));
     }
 }
