@@ -36,7 +36,7 @@ def measure(side: Side) -> Figures:
         run_to_end([str(ESBUILD), *flags, f"--outdir={out}", f"--metafile={out}/m"], page, folder)
         outputs = json.loads(Path(out, "m").read_text())["outputs"]
         (entry,) = (name for name, it in outputs.items() if it.get("entryPoint") == "<stdin>")
-        # An entry point of esbuild imports each chunk that it needs at its start.
+        # Today's package makes one file. An earlier release also has chunks that load later.
         imports = outputs[entry]["imports"]
         names = [entry, *(it["path"] for it in imports if it["kind"] == "import-statement")]
         files = (Path(out, Path(name).name) for name in names)

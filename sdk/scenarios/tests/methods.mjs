@@ -1,7 +1,7 @@
 import assert from "node:assert/strict"
 import { generateKeyPairSync, sign } from "node:crypto"
 import { text } from "node:stream/consumers"
-import { range, received, receives, sleep, until } from "./context.mjs"
+import { range, received, receives, STALLED_REQUESTS, sleep, until } from "./context.mjs"
 import { afterServer, drop, listen, refuse } from "./proxy.mjs"
 
 /** A pull-wake subscription for the streams `job-*`. */
@@ -185,6 +185,73 @@ export default {
     assert.deepEqual(await call("attrs", { path }), { title: "Grüße 🐄" })
     await call("set_attrs", { path, attrs: { pinned: true } })
     assert.deepEqual(await call("attrs", { path }), { pinned: true })
+  },
+
+  async "a merge changes only the attributes that it names"({ client, bucket }) {
+    const [call, path] = [await client(), `/${bucket}/a`]
+    await call("create", { path, attrs: { owner: "ada", draft: true, view: { zoom: 2 } } })
+    await call("merge_attrs", { path, attrs: { title: "Grüße", draft: null, view: { page: 1 } } })
+    const merged = { owner: "ada", title: "Grüße", view: { page: 1 } }
+    assert.deepEqual(await call("attrs", { path }), merged)
+
+    const added = range(20).map((n) => ({ [`member-${n}`]: n }))
+    await Promise.all(added.map((attrs) => call("merge_attrs", { path, attrs })))
+    assert.deepEqual(await call("attrs", { path }), Object.assign(merged, ...added))
+
+    await call("create", { path, attrs: { owner: "ada" } })
+    await assert.rejects(call("create", { path, attrs: { owner: "bob" } }), {
+      code: "STREAM_EXISTS",
+    })
+    const elsewhere = call("merge_attrs", { path: `${path}-missing`, attrs: { a: 1 } })
+    await assert.rejects(elsewhere, { code: "STREAM_NOT_FOUND" })
+  },
+
+  async "errors about a stream name it"(context) {
+    const { client, bucket, stream, append, close, direct } = context
+    const [call, present, closed] = [await client(), await stream(), await stream()]
+    const missing = `/${bucket}/missing ü`
+    const fails = (result, path, code) =>
+      assert.rejects(result, (error) => {
+        if (code) assert.equal(error.code, code)
+        assert.equal(error.detail.split(`(stream ${path.slice(1)})`).length, 2, error.detail)
+        return true
+      })
+    for (const op of ["read", "follow", "attrs", "bootstrap", "close", "append", "state_update"]) {
+      await fails(call(op, { path: missing, messages: [1] }), missing, "STREAM_NOT_FOUND")
+    }
+    await fails(call("head", { path: missing }), missing)
+    await fails(call("read", { path: `/ds${missing}` }), missing)
+    await fails(call("attrs", { path: `/v1/stream/${bucket}/a/b` }), `//${bucket}/a/b`)
+
+    await close(closed)
+    for (const [path, code] of [
+      [missing, "STREAM_NOT_FOUND"],
+      [closed, "STREAM_CLOSED"],
+    ]) {
+      const command = { paths: [present, path], events: [[1], [1]] }
+      await fails(call("state_update_all", command), path, code)
+    }
+
+    const trimmed = await stream("trimmed")
+    const offset = (await append(trimmed, 1)).headers.get("stream-next-offset")
+    await direct("PUT", `${trimmed}/snapshot/${offset}`, {})
+    await direct("PUT", `${trimmed}/retention/${offset}`)
+    await fails(call("read", { path: trimmed }), trimmed, "OFFSET_TRIMMED")
+    await fails(call("project", { bucket, prefix: "trimmed" }), trimmed, "OFFSET_TRIMMED")
+  },
+
+  async "each append of a shared request gets the name of its own stream"(context) {
+    const { client, bucket, proxy, stream, stall } = context
+    const call = await client()
+    await stall(call, await stream(), STALLED_REQUESTS)
+    const names = range(4).map((n) => `${bucket}/missing-${n}`)
+    const fails = (name) =>
+      assert.rejects(call("append", { path: `/${name}`, messages: [1] }), {
+        code: "STREAM_NOT_FOUND",
+        detail: new RegExp(`\\(stream ${name}\\)`),
+      })
+    await Promise.all(names.map(fails))
+    assert.ok(proxy.matching(/^POST \/-\/append/).length > 0)
   },
 
   async "a create if missing leaves an existing stream as it is"({ client, bucket, close }) {

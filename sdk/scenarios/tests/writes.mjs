@@ -155,6 +155,16 @@ export const WRITES = {
       }
     },
   },
+  "merged attributes": {
+    clients: PACKAGES,
+    async prepare({ stream, stored }) {
+      const path = await stream()
+      return {
+        run: (call) => call("merge_attrs", { path, attrs: { a: 1 } }),
+        isStored: async () => (await stored(`${path}/attrs`)).a === 1,
+      }
+    },
+  },
   "new stream": {
     prepare: ({ bucket, exists }) => ({
       run: (call) => call("create", { path: `/${bucket}/created` }),

@@ -60,6 +60,7 @@ test("each write fails once its lease has ended, and reads go on", async (t) => 
     "update that creates": () => sum("new", { create: true }).update(() => [2]),
     updateAll: () => updateAll([sum("log"), sum("other")], () => [[2], [2]]),
     attrs: () => log.setAttrs({ a: 1 }),
+    "merged attrs": () => log.mergeAttrs({ a: 1 }),
     snapshot: () => mine.stream("other").publishSnapshot("0".repeat(20), 1),
     retain: () => log.retain(offset),
     rule: () => log.setRetentionRule("max-age=1d"),
