@@ -3,7 +3,6 @@
 import asyncio
 from contextlib import AsyncExitStack, aclosing
 
-import httpx
 import pytest
 from headwater_client import Gap, HeadwaterError
 from support import until
@@ -120,18 +119,6 @@ def test_a_projection_skips_what_a_fork_has_inherited(bucket, name):
     assert shown(prefix="c", skip_gaps=True) == [("c", [], False, Gap(fork.head().offset, end))]
     with pytest.raises(HeadwaterError, match=f"OFFSET_TRIMMED.*{name}/c from offset"):
         shown(prefix="c")
-
-
-def test_skip_inherited_fails_if_the_server_does_not_name_forks(bucket, route):
-    filled(bucket, "a", 1)
-
-    def without_member(send):
-        body = send().read().replace(b"fork_offset", b"other")
-        return httpx.Response(200, headers={"Content-Type": "application/json"}, content=body)
-
-    route.intercept("/-/changes", without_member)
-    with pytest.raises(HeadwaterError, match="no fork_offset"):
-        next(bucket.follow(skip_inherited=True))
 
 
 @pytest.mark.parametrize("option", ["times", "skip_inherited"])

@@ -95,12 +95,6 @@ def without_offset(status: int) -> HeadwaterError:
     return HeadwaterError(f"the answer has no Stream-Next-Offset: {cause}", status)
 
 
-def without_member(member: str, option: str) -> HeadwaterError:
-    return HeadwaterError(
-        f"the response has no {member}: {option} needs a server of 0.13 or later", 200
-    )
-
-
 def replaced(detail: str = "another stream has this name now") -> HeadwaterError:
     return HeadwaterError(detail, 409, "STREAM_REPLACED")
 

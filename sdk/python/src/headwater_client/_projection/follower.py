@@ -5,7 +5,7 @@ from contextlib import aclosing, closing
 from dataclasses import dataclass
 
 from .._address import BEGINNING
-from .._errors import STREAM_ENDED, HeadwaterError, ignoring, with_remark, without_member
+from .._errors import STREAM_ENDED, HeadwaterError, ignoring, with_remark
 from .._messages import is_json_type
 from .._read.reader import OLDEST
 from .._results import Batch, BucketBatch, Gap
@@ -185,8 +185,6 @@ class BucketFollower:
 
 def _after_inherited(entry: Entry, offset: str) -> str:
     """Raises an offset to the beginning of a fork's own messages."""
-    if "fork_offset" not in entry:
-        raise without_member("fork_offset", "skip_inherited")
     if offset == OLDEST:
         position = entry.get("retained_offset", 0)
     elif offset == "-1" or offset.isdecimal():

@@ -4,7 +4,7 @@ import time
 from typing import Any
 
 from .._address import checked_text
-from .._errors import HeadwaterError, incomplete, without_member
+from .._errors import HeadwaterError, incomplete
 from .._http import Request
 from .._http.listing import page_of
 from .._http.suspensions import SUSPENSION_SECONDS
@@ -54,7 +54,7 @@ class ChangeFeed:
                 request.headers |= self._session.prefer_wait
             page = await page_of(self._session, request)
         if "attrs" in self._query and any(map(_lacks_attrs, page["streams"])):
-            raise without_member("attrs", "that option of changes")
+            raise HeadwaterError("the response has no attrs: upgrade the server", 200)
         self._query["after"], self._waits = page["next"], True
         return page
 
