@@ -9,6 +9,7 @@ import base64
 import inspect
 import json
 import math
+import random
 import sys
 import threading
 import urllib.error
@@ -55,6 +56,10 @@ def authorize(request):
     if token := caller.get():
         request.headers["Authorization"] = f"Bearer {token}"
     return request
+
+
+async def slow_token():
+    return await asyncio.sleep(random.uniform(0, 0.02), caller.get())
 
 
 async def result(value):
@@ -120,7 +125,7 @@ class Operation:
 
     async def do_client(self):
         options = {"headers": self.headers}
-        if not (self.default_cache or self.per_caller == "token"):
+        if not (self.default_cache or self.per_caller in ("token", "slow token")):
             options["cache_token"] = True
         if self.multiplex is not None:
             options["multiplex"] = self.multiplex
@@ -131,6 +136,8 @@ class Operation:
         token = self.fetch_token if self.token_url else self.token
         if self.per_caller == "token":
             token = caller.get
+        elif self.per_caller == "slow token":
+            token = slow_token
         elif self.per_caller == "http":
             token, options["http"] = None, self.http_class(auth=authorize)
         clients[self.client] = self.client_class(self.url, token, **options)
@@ -151,6 +158,17 @@ class Operation:
     async def do_append(self):
         options = {"key": self.key, "expect_offset": self.expect_offset}
         return (await result(self.stream.append(*self.incoming(), **options))).offset
+
+    async def do_append_each(self):
+        async def status_of(call):
+            part = type(self)(self.request | call)
+            caller.set(part.caller)
+            try:
+                await (part.stream.close() if part.close else part.do_append())
+            except HeadwaterError as error:
+                return error.status or 0
+
+        return await asyncio.gather(*map(status_of, self.calls))
 
     async def do_write(self):
         writer = self.stream.writer(producer=self.producer and (self.producer, self.epoch or 1))

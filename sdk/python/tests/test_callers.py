@@ -141,7 +141,9 @@ async def test_which_clients_share_appends(server, stream, path, options, shares
         httpx.AsyncClient(auth=lambda it: paths.append(it.url.path) or authorize(it)) as http,
         AsyncHeadwater(server.url, http=http, **options) as client,
     ):
-        await asyncio.gather(*(client.stream(path).append(number) for number in range(10)))
+        streams = [client.stream(f"{path}-{number}") for number in range(10)]
+        await asyncio.gather(*(each.create() for each in streams))
+        await asyncio.gather(*(each.append(1) for each in streams))
     assert ("/-/append/demo" in paths) == shares
 
 
@@ -180,9 +182,9 @@ async def test_the_backlog_of_one_user_does_not_delay_another():
     client = AsyncHeadwater("http://127.0.0.1", caller.get, http=http)
     async with client:
         appends = []
-        for user in ["busy"] * 100 + ["other"]:
+        for number, user in enumerate(["busy"] * 100 + ["other"]):
             caller.set(user)
-            appends.append(asyncio.create_task(client.stream("demo/a").append(1)))
+            appends.append(asyncio.create_task(client.stream(f"demo/{number}").append(1)))
         await until(lambda: len(users) == MAX_OPEN_REQUESTS)
         for _ in appends:
             responses.release()

@@ -30,18 +30,17 @@ def test_each_thread_gets_the_offset_after_its_own_messages(stream):
 
 
 class Gateway(httpx.AsyncHTTPTransport):
-    """Refuses each request with the message `bad`, and can lose the first shared response."""
+    """Refuses each request with the message `bad`, and can lose the first joined response."""
 
     def __init__(self, loses_response=False):
         super().__init__()
-        self.elements = []
+        self.posts = 0
         self._loses_response = loses_response
 
     async def handle_async_request(self, request):
-        is_shared = request.url.path.startswith("/-/append")
-        if is_shared:
-            self.elements.append(request.content.count(b'"stream":'))
-        if is_shared and self._loses_response:
+        self.posts += request.method == "POST"
+        # The first call goes alone, and the others wait for it.
+        if self.posts == 2 and self._loses_response:
             self._loses_response = False
             await (await super().handle_async_request(request)).aclose()
             raise httpx.ReadError("lost")
@@ -63,20 +62,19 @@ async def append_all(server, path, gateway, texts):
 async def test_waiting_appends_become_one_in_the_order_of_their_calls(server, stream, path):
     gateway, texts = Gateway(), list(map(str, range(50)))
     results, stored = await append_all(server, path, gateway, texts)
-    assert gateway.elements == [1]
-    assert [text for text in stored if text not in texts[:2]] == texts[2:]
+    assert (gateway.posts, stored) == (2, texts)
     assert [int(result.offset) for result in results] == [ends_of(stored)[text] for text in texts]
 
 
 async def test_a_refused_message_fails_only_its_own_call(server, stream, path):
     texts = list(map(str, range(10)))
     (*results, last), stored = await append_all(server, path, Gateway(), [*texts, "bad"])
-    assert (sorted(stored), last.status) == (texts, 413)
+    assert (stored, last.status) == (texts, 413)
     assert [int(result.offset) for result in results] == [ends_of(stored)[text] for text in texts]
 
 
 async def test_appends_that_may_be_stored_are_not_sent_again_separately(server, stream, path):
     texts = [*map(str, range(10)), "bad"]
     results, stored = await append_all(server, path, Gateway(loses_response=True), texts)
-    assert sorted(stored) == texts
-    assert all(isinstance(result, HeadwaterError) for result in results[2:])
+    assert stored == texts
+    assert all(isinstance(result, HeadwaterError) for result in results[1:])

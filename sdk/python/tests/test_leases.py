@@ -94,7 +94,10 @@ async def test_appends_share_requests_only_with_those_of_their_lease(server, asy
         handles = {"plain": bucket, "held": bucket.with_lease(lease)}
         handles["ended"] = bucket.with_lease(ended)
         kinds = [*handles] * 20
-        appends = [handles[kind].stream("session.a").append(kind) for kind in kinds]
+        appends = [
+            handles[kind].stream("session.a").append(kind, key=f"key-{number}")
+            for number, kind in enumerate(kinds)
+        ]
         results = await asyncio.gather(*appends, return_exceptions=True)
         assert [getattr(it, "code", None) for it in results] == [None, None, "FENCED"] * 20
         assert sorted(await messages_of(bucket.stream("session.a"))) == sorted(

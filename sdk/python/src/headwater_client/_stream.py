@@ -1,6 +1,6 @@
 """The operations on a stream."""
 
-from collections.abc import AsyncGenerator, AsyncIterator, Callable, Mapping, Sequence
+from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Mapping, Sequence
 from contextlib import aclosing, asynccontextmanager
 from copy import copy
 from typing import TYPE_CHECKING, Any
@@ -24,6 +24,7 @@ from ._state.snapshot_body import snapshot_body
 from ._unset import UNSET
 from ._write.append import Append
 from ._write.create import CreateOptions, create_if_missing, create_stream
+from ._write.order import OrderedAppends
 from ._write.outbox import Outbox
 from ._write.producers import named_producer
 from ._write.shared_appends import store
@@ -35,6 +36,8 @@ if TYPE_CHECKING:
 
 class AsyncStream:
     """A stream, from `AsyncHeadwater.stream` or `AsyncBucket.stream`."""
+
+    _is_ordered = True
 
     def __init__(self, session: Session, path: str, content_type: str, lease: str = "") -> None:
         """@private"""
@@ -151,6 +154,9 @@ class AsyncStream:
         self, *messages: object, expect_offset: str | None = None, key: str | None = None
     ) -> Appended:
         """Stores messages in one step, and only once, even if the request is repeated.
+
+        A client stores a stream's appends in the order in which the calls begin to run, as tasks or
+        in `gather`. With your own HTTP client and no token, use `writer` for that.
 
         ```python
         await stream.append({"amount": -2}, key="coupon-7")
@@ -330,7 +336,7 @@ class AsyncStream:
         return Link(link["url"], link["token"], link["expires_at_ms"])
 
     async def close(self, *last_messages: object) -> None:
-        """Ends the stream for all writers and readers, in one step with any last messages."""
+        """Ends the stream after the earlier appends, in one step with any last messages."""
         await self._close(self._new_append(last_messages) if last_messages else None)
 
     async def delete(self, *, expect_offset: str = UNSET) -> None:
@@ -372,14 +378,24 @@ class AsyncStream:
         append.expect_offset = expect_offset
         append.producer = None if key is None else named_producer(key)
         append.can_join = key is None and expect_offset is None and not self._pin
-        return await store(self._session, append)
+        return await self._store(append)
 
     async def _close(self, last: Append | None) -> None:
-        if last:
-            last.closes = True
-            await store(self._session, last)
-        else:
-            await self._request("POST", headers={"Stream-Closed": "true"})
+        append = last or Append(self._address, self._content_type, [], self._operation_pin())
+        append.closes = True
+        await self._store(append)
+
+    def _store(self, append: Append) -> Awaitable[Appended]:
+        if self._is_ordered:
+            return self._session.part(OrderedAppends).store(append)
+        return store(self._session, append)
+
+    @property
+    def _unordered(self) -> "AsyncStream":
+        """A handle whose appends neither wait for the application's, nor hold them up."""
+        stream = copy(self)
+        stream._is_ordered = False
+        return stream
 
     async def _close_with(self, messages: Sequence[object], retries: Retries) -> None:
         append = self._new_append(messages)

@@ -307,11 +307,11 @@ class AsyncChatStore:
     async def _begin(self, chat_id: str, answer_id: str, turn: Turn) -> Json:
         answer = self._answer(chat_id, answer_id)
         await self._create(answer)
-        start = await answer.append(
+        start = await answer._unordered.append(
             {"type": "start", "messages": turn.messages, "version": VERSION}
         )
         if turn.changes:
-            await answer.append({"type": "changes", "changes": turn.changes})
+            await answer._unordered.append({"type": "changes", "changes": turn.changes})
         return {**await _address(answer, start.offset), "id": answer_id, "closed": False}
 
     async def _announce_pending(self, chat_id: str, announced: str) -> None:
@@ -409,7 +409,7 @@ async def _close(chunks: AsyncIterable[Json]) -> None:
 async def _add_changes(answer: AsyncStream, changes: list[Json]) -> bool:
     """A running answer takes the changes, so that the pages which follow it get them."""
     with ignoring(*ENDED):
-        await answer.append({"type": "changes", "changes": changes})
+        await answer._unordered.append({"type": "changes", "changes": changes})
         return True
     # The answer has the messages, so its TTL has to be renewed with that of the chat.
     with ignoring(*STREAM_ENDED):
@@ -420,7 +420,7 @@ async def _add_changes(answer: AsyncStream, changes: list[Json]) -> bool:
 
 async def _stop(answer: AsyncStream) -> None:
     with ignoring(*ENDED):
-        await answer.close({"type": "end", "reason": "stopped"})
+        await answer._unordered.close({"type": "end", "reason": "stopped"})
 
 
 async def _interrupt(answer: AsyncStream, offset: str) -> None:

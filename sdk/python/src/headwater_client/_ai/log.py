@@ -111,7 +111,7 @@ class ChatLog:
     async def append(self, record: Json) -> bool:
         """Returns false if the chat has a newer record, or no stream."""
         with ignoring("OFFSET_MISMATCH", *STREAM_ENDED):
-            await self.stream.append(record, expect_offset=self.offset)
+            await self.stream._unordered.append(record, expect_offset=self.offset)
             return True
         return False
 

@@ -49,7 +49,7 @@ async def write(stream: AsyncStream, tokens: Tokens) -> Outcome:
 
 async def stop(stream: AsyncStream) -> None:
     with ignoring("STREAM_CLOSED"):
-        await stream.close({"type": "end", "reason": "stopped"})
+        await stream._unordered.close({"type": "end", "reason": "stopped"})
 
 
 async def drain(bucket: AsyncBucket, timeout: float) -> None:

@@ -22,6 +22,8 @@ class Retries(NamedTuple):
     is_live: bool = False
     # For a writer, and for a request that is one step of a live operation.
     is_background: bool = False
+    # The monotonic time from which `seconds` count instead.
+    since: float | None = None
 
     @property
     def renews_token(self) -> bool:
@@ -61,7 +63,7 @@ class Failures:
 
     def __init__(self, retries: Retries, old_token: int) -> None:
         self._retries = retries
-        self._deadline = time.monotonic() + retries.seconds
+        self._deadline = (retries.since or time.monotonic()) + retries.seconds
         self._delays = backoff()
         self._old_token = old_token
         self._refused_tokens = 0

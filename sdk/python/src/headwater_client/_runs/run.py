@@ -70,7 +70,7 @@ class AsyncRun:
                 if error.code != "BUCKET_BYTES_LIMIT" or is_bare(self.id):
                     raise
                 # A run that is closed without an end counts as stopped.
-                await self._stream.close()
+                await self._stream._unordered.close()
         note_end(self._stream)
 
     async def link(self, expires_in_seconds: int = 900) -> Link:

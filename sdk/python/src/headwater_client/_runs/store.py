@@ -156,11 +156,11 @@ class AsyncRunStore:
         await _create(stream, self._ttl_seconds)
         try:
             # The start precedes the claim, because nothing would end an empty run.
-            await stream.append({"type": "start"})
+            await stream._unordered.append({"type": "start"})
             if not thread.offset:
                 ttl_seconds = self._ttl_seconds + MAX_RUN_SECONDS
                 await _create(thread.stream, ttl_seconds, {THREAD_ATTR: True})
-            await thread.stream.append({"run": key}, expect_offset=thread.offset or "-1")
+            await thread.stream._unordered.append({"run": key}, expect_offset=thread.offset or "-1")
         except BaseException as error:
             # This frees the thread if the claim was stored after all. If it fails, the run expires.
             scheduler = self._bucket._session.scheduler

@@ -16,6 +16,9 @@ from .._results import Appended
 from .._session import Session
 from .producers import TEMPORARY, Producer
 
+# A larger append has a request of its own.
+MAX_SHARED_BYTES = 256 << 10
+
 
 @dataclass(slots=True)
 class Append:
@@ -31,7 +34,7 @@ class Append:
     # A JSON object with the attributes that it changes.
     attrs: bytes = b""
     numbers_each: bool = False
-    # It has no condition and the usual retries, so it can become part of another append.
+    # It is the application's, and has no key or condition, so it can be joined with others.
     can_join: bool = False
     # When the first attempt began.
     sent_at: float | None = None
@@ -63,16 +66,26 @@ class Append:
     def must_share(self) -> bool:
         return self.was_shared and self.is_batch and not self.must_go_alone
 
-    async def send_alone(self, session: Session) -> Appended:
+    @property
+    def fits_shared_request(self) -> bool:
+        if self.must_go_alone or (self.numbers_each and self.is_batch):
+            return False
+        return bool(self.messages) and self.size + len(self.attrs) <= MAX_SHARED_BYTES
+
+    async def send_alone(self, session: Session, token: str | None = None) -> Appended:
+        """`token` is the caller's, if the token function has been called for it already."""
         if self.attrs:
             # The stream's own route would ignore them.
             return self.shared_result((await attempt_atomically(session, [self]))[0])
         # The age of a retry must include the waits for the token and for a slot.
-        token = await session.credentials.get(session.scheduler, session.timeout)
+        if token is None:
+            token = await session.credentials.get(session.scheduler, session.timeout)
         async with session.slot_for(Request("POST", self.address.path), token):
             return await self._send(session, token if session.credentials.is_per_request else None)
 
     async def _send(self, session: Session, token: str | None) -> Appended:
+        if self.closes and not self.messages:
+            return await self._close(session, token)
         assert self.producer
         headers = {
             "Content-Type": self.content_type,
@@ -112,6 +125,13 @@ class Append:
         # A frame that the server stores now ends behind the previous one.
         is_duplicate = last["stream_next_offset"] == previous["stream_next_offset"]
         return Appended(last["stream_next_offset"], is_duplicate, self.pin.incarnation)
+
+    async def _close(self, session: Session, token: str | None) -> Appended:
+        """A close without a message can be repeated, so it needs no producer."""
+        headers = self.address.write_headers({"Stream-Closed": "true"})
+        request = Request("POST", self.address.path, headers=headers, token=token)
+        response = await session.send(request, self.pin)
+        return Appended(response.headers.get("Stream-Next-Offset", ""), False, self.pin.incarnation)
 
     def shared_entry(self) -> dict[str, object]:
         """Its element of `appends`. Its messages follow as frames."""

@@ -38,9 +38,9 @@ class ProducerPool:
 
     def take(self, address: Address) -> Producer:
         taken = self._in_flight.setdefault((address.bucket, address.name), set())
-        slot = 0
+        slot = len(taken)
         while (name := f"{self._prefix}{slot}") in taken:
-            slot += 1
+            slot -= 1
         taken.add(name)
         return Producer(name, next(self._epochs))
 

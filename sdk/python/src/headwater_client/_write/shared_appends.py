@@ -5,12 +5,12 @@ A lease covers a whole request, so the appends of each lease have their own queu
 
 import asyncio
 from collections import deque
-from copy import copy
 from dataclasses import dataclass, field
+from itertools import islice
 from typing import Any
 
 from .._address import Address, shared_path
-from .._errors import HeadwaterError, incomplete
+from .._errors import Cancelled, HeadwaterError, incomplete
 from .._http import Request
 from .._http.retries import Retries, is_temporary
 from .._http.suspensions import Suspensions
@@ -18,26 +18,25 @@ from .._messages import FRAMES, join_frames, to_json
 from .._results import Appended
 from .._session import Session
 from .append import Append
-from .joined import JoinedAppend, JoinedFailure, groups_of, is_refusal
 from .spacing import MAX_SECONDS, STALLED_REQUESTS, spacing_seconds
 from .tickets import Ticket, carry
 
-MAX_SHARED_APPEND_BYTES = 256 << 10
 MAX_REQUEST_APPENDS = 1000
-MAX_REQUEST_BYTES = 2 << 20
+# With the names and producers, a request stays below the 1 MiB that many proxies allow.
+MAX_REQUEST_BYTES = 512 << 10
+
+# None if the append was refused, but may succeed in another request or with another token.
+Outcome = Appended | HeadwaterError | None
 
 
 async def store(session: Session, append: Append, retries: Retries | None = None) -> Appended:
-    """Stores an append once. Without a producer, it gets a temporary one when it is sent."""
+    """Stores an append once, and waits for no other. It gets a temporary producer if needed."""
     appends, own_producer = session.part(SharedAppends), append.producer
     try:
-        return await session.retry(lambda: appends.attempt(Ticket(append)), retries)
-    except JoinedFailure as failure:
-        error = failure.error
+        return await session.retry(lambda: appends.attempt(append), retries)
     finally:
         if not own_producer:
             appends.give_back_producer(append)
-    raise (copy(error) if isinstance(error, HeadwaterError) else error) from error.__cause__
 
 
 @dataclass(slots=True)
@@ -64,22 +63,44 @@ class SharedAppends:
         self._resuming: set[Ticket] = set()
         self._finished_at = 0.0
 
-    async def attempt(self, ticket: Ticket) -> Appended:
-        append = ticket.append
-        if not ticket.is_queued:
-            if not append.must_share and not self._can_share(ticket):
-                return await self._numbered(append).send_alone(self._session)
-            queue = self._queue(append.address)
-            if append.must_share or queue.tickets or self._rest_of_pause(queue):
-                self._enqueue(queue, ticket)
-        if ticket.is_queued and (appended := await self._result_of(ticket)):
-            return appended
+    def is_open(self, address: Address) -> bool:
+        """False without `multiplex`, and for a while after the route was refused."""
+        return self._session.multiplex and address.bucket not in self._refused
+
+    async def attempt(self, append: Append, token: str | None = None) -> Appended:
+        """`token` is the caller's, if the token function has been called for it already."""
+        session = self._session
+        may_share = session.shares_appends and self.is_open(append.address)
+        if not append.must_share and not (may_share and append.fits_shared_request):
+            return await self._numbered(append).send_alone(session, token)
         queue = self._queue(append.address)
+        if append.must_share or queue.tickets or self._rest_of_pause(queue):
+            [outcome] = await self._wait_in(queue, Ticket([append]))
+            if isinstance(outcome, HeadwaterError):
+                raise outcome
+            if outcome:
+                return outcome
+            queue = self._queue(append.address)
         self._begin_request(queue, 1)
         try:
             return await self._numbered(append).send_alone(self._session)
         finally:
             self._end_request(queue, 1)
+
+    async def attempt_together(self, appends: list[Append], token: str | None) -> list[Outcome]:
+        """Sends appends to one stream in one request."""
+        session, address = self._session, appends[0].address
+        # A call that is cancelled while these wait gives its producer back.
+        appends = list(map(self._numbered, appends))
+        try:
+            if session.shares_appends:
+                return await self._wait_in(self._queue(address), Ticket(appends))
+            # The age of a retry must include the wait for a slot.
+            async with session.slot_for(Request("POST", address.path), token or ""):
+                results = await self._request(appends, token)
+        except HeadwaterError as error:
+            return [error] * len(appends)
+        return list(map(_outcome_of, appends, results)) if results else [None] * len(appends)
 
     def give_back_producer(self, append: Append) -> None:
         if append.producer:
@@ -89,28 +110,16 @@ class SharedAppends:
         append.producer = append.producer or self._producers.take(append.address)
         return append
 
-    def _can_share(self, ticket: Ticket) -> bool:
-        append = ticket.append
-        if not self._session.shares_appends or append.address.bucket in self._refused:
-            return False
-        if append.must_go_alone or (append.numbers_each and append.is_batch):
-            return False
-        return bool(append.messages) and ticket.size <= MAX_SHARED_APPEND_BYTES
-
     def _queue(self, address: Address) -> _Queue:
         key = address.bucket, address.lease
         return self._queues.get(key) or self._queues.setdefault(key, _Queue(key))
 
-    def _enqueue(self, queue: _Queue, ticket: Ticket) -> None:
-        ticket.is_queued = True
+    async def _wait_in(self, queue: _Queue, ticket: Ticket) -> list[Outcome]:
+        session = self._session
+        rechecks = session.credentials.rechecks
         queue.tickets.append(ticket)
         if not queue.timer:
             self._schedule(queue)
-
-    async def _result_of(self, ticket: Ticket) -> Appended | None:
-        """None if the append has to be sent alone."""
-        session = self._session
-        rechecks = session.credentials.rechecks
         try:
             await self._scheduler.until(ticket.changed, lambda: ticket.is_done)
         except BaseException:
@@ -120,13 +129,13 @@ class SharedAppends:
             self._note_resumed(ticket)
         if ticket.error:
             raise ticket.error
-        if not (result := ticket.result):
-            return ticket.appended
-        if result["status"] == 403 and await session.has_other_token_than(
-            ticket.token_number, rechecks
-        ):
-            return None
-        return ticket.append.shared_result(result)
+        if not ticket.results:
+            return [None] * len(ticket.appends)
+        outcomes = list(map(_outcome_of, ticket.appends, ticket.results))
+        is_forbidden = [result["status"] == 403 for result in ticket.results]
+        if any(is_forbidden) and await session.has_other_token_than(ticket.token_number, rechecks):
+            return [None if is_forbidden[at] else each for at, each in enumerate(outcomes)]
+        return outcomes
 
     def _finish(self, ticket: Ticket) -> None:
         ticket.is_done = True
@@ -176,7 +185,8 @@ class SharedAppends:
         while not self._scheduler.is_closed and (tickets := _take(queue.tickets)):
             # A single append begins its request only when its task runs again.
             queue.sent_at = self._scheduler.loop.time()
-            if len(tickets) == 1 and not tickets[0].append.must_share:
+            first, *others = tickets[0].appends
+            if len(tickets) == 1 and not others and not first.must_share:
                 self._finish(tickets[0])
             else:
                 self._start(queue, tickets)
@@ -187,8 +197,8 @@ class SharedAppends:
             del self._queues[queue.key]
 
     def _start(self, queue: _Queue, tickets: list[Ticket]) -> None:
-        count = len(tickets)
-        task = self._scheduler.spawn(self._send(tickets[0].append.address, tickets))
+        count = sum(len(ticket.appends) for ticket in tickets)
+        task = self._scheduler.spawn(self._send(tickets))
         carry(task, tickets)
         self._begin_request(queue, count)
 
@@ -205,66 +215,62 @@ class SharedAppends:
                 ticket.error = error
                 self._finish(ticket)
 
-    async def _send(self, address: Address, tickets: list[Ticket]) -> None:
-        """Changes `tickets` into those of the request's elements. `address` is that of any one."""
+    async def _send(self, tickets: list[Ticket]) -> None:
         session = self._session
         await session.credentials.get(self._scheduler, session.timeout)
         token_number = session.credentials.number
-        groups = groups_of([ticket for ticket in tickets if not ticket.is_done])
-        tickets[:] = [self._join(group) if len(group) > 1 else group[0] for group in groups]
-        if not tickets or not (task := asyncio.current_task()):
-            return
-        carry(task, tickets)
-        try:
-            entries = [self._numbered(ticket.append).shared_entry() for ticket in tickets]
-            frames = [to_json({"appends": entries})]
-        except (TypeError, ValueError):
-            # Each append goes alone, so that a wrong argument fails only its own call.
-            return
-        for ticket in tickets:
-            frames += ticket.append.messages
-        path = shared_path("append", address.bucket)
-        headers = address.write_headers({"Content-Type": FRAMES})
-        request = Request("POST", path, {}, headers, join_frames(frames), is_shared=True)
-        try:
-            results = (await session.send(request)).json()["results"]
-        except Exception as error:
-            if isinstance(error, HeadwaterError) and (
-                is_temporary(error) or error.code == "FENCED"
-            ):
-                raise
-            self._note_failure(address.bucket, tickets, error)
-        else:
-            for ticket, result in zip(tickets, results, strict=True):
-                ticket.result, ticket.token_number = result, token_number
+        tickets = [ticket for ticket in tickets if not ticket.is_done]
+        appends = [append for ticket in tickets for append in ticket.appends]
+        if appends and (results := await self._request(appends)):
+            remaining = iter(results)
+            for ticket in tickets:
+                ticket.results = list(islice(remaining, len(ticket.appends)))
+                ticket.token_number = token_number
             self._finish_all(tickets, None)
 
-    def _note_failure(self, bucket: str, tickets: list[Ticket], error: Exception) -> None:
-        """The error can be that of a hook of the application's client, which needs a caller."""
-        is_refused = isinstance(error, HeadwaterError) and is_refusal(error)
-        for ticket in tickets:
-            ticket.is_in_doubt = not is_refused
-        if not isinstance(error, HeadwaterError) or (
-            error.status not in (400, 413) and error._refused_token is None
-        ):
-            self._refused.add(bucket)
+    async def _request(
+        self, appends: list[Append], token: str | None = None
+    ) -> list[dict[str, Any]] | None:
+        """None if the request is refused as a whole. With a `token`, it is for one caller."""
+        address = appends[0].address
+        try:
+            entries = [self._numbered(append).shared_entry() for append in appends]
+            frames = [to_json({"appends": entries})]
+        except (TypeError, ValueError):
+            # A wrong argument must fail only its own call.
+            return None
+        for append in appends:
+            frames += append.messages
+        path, body = shared_path("append", address.bucket), join_frames(frames)
+        headers = address.write_headers({"Content-Type": FRAMES})
+        request = Request("POST", path, {}, headers, body, token=token, is_shared=token is None)
+        try:
+            results: list[dict[str, Any]] = (await self._session.send(request)).json()["results"]
+        except HeadwaterError as error:
+            if is_temporary(error) or error.code == "FENCED":
+                raise
+            is_of_token = error._refused_token is not None or (
+                token is not None and error.status in (401, 403)
+            )
+            if error.status not in (400, 413) and not is_of_token:
+                self._refused.add(address.bucket)
+        except Cancelled:
+            raise
+        except Exception:
+            # A hook of the application's HTTP client may have failed because it needs a caller.
+            self._refused.add(address.bucket)
+        else:
+            if len(results) != len(appends):
+                raise incomplete("it has another number of results")
+            return results
+        return None
 
-    def _join(self, tickets: list[Ticket]) -> Ticket:
-        """Starts an append in the place of these, and returns the ticket of its first attempt."""
-        joined = JoinedAppend(tickets)
-        first = Ticket(joined.append)
-        first.is_queued = True
-        task = self._scheduler.spawn(joined.store(self._session, first, self.attempt))
-        carry(task, tickets)
 
-        def end(_: object) -> None:
-            first.abandon()
-            self.give_back_producer(joined.append)
-            error = _error_of(task)
-            self._finish_all(tickets, error and JoinedFailure(error))
-
-        task.add_done_callback(end)
-        return first
+def _outcome_of(append: Append, result: dict[str, Any]) -> Outcome:
+    try:
+        return append.shared_result(result)
+    except HeadwaterError as error:
+        return error
 
 
 def _error_of(task: asyncio.Task[Any]) -> BaseException | None:
@@ -274,9 +280,12 @@ def _error_of(task: asyncio.Task[Any]) -> BaseException | None:
 def _take(waiting: deque[Ticket]) -> list[Ticket]:
     """The tickets of the next request, without the cancelled ones."""
     tickets: list[Ticket] = []
-    size = 0
-    while waiting and len(tickets) < MAX_REQUEST_APPENDS and size < MAX_REQUEST_BYTES:
-        if not (ticket := waiting.popleft()).is_done:
+    count = size = 0
+    while waiting:
+        if not (ticket := waiting[0]).is_done:
+            count, size = count + len(ticket.appends), size + ticket.size
+            if tickets and (count > MAX_REQUEST_APPENDS or size > MAX_REQUEST_BYTES):
+                break
             tickets.append(ticket)
-            size += ticket.size
+        waiting.popleft()
     return tickets

@@ -1,33 +1,27 @@
-"""An attempt of an append, while it waits for a shared request and for the response."""
+"""An attempt of one caller, while it waits for a shared request and for the response."""
 
 import asyncio
 from dataclasses import dataclass
 from typing import Any
 
-from .._results import Appended
 from .._scheduler import Signal
 from .append import Append
 
 
 class Ticket:
-    """If it is done without `result`, `appended` or `error`, its append is sent alone."""
+    """Its appends stay together. Without `results` or `error`, they need another request."""
 
-    is_queued = False
     is_done = False
-    # Its element of the response.
-    result: dict[str, Any] | None = None
-    # Its part of the result of a joined append.
-    appended: Appended | None = None
+    # Its elements of the response.
+    results: list[dict[str, Any]] | None = None
     error: BaseException | None = None
     # The number of the token with which the result was obtained.
     token_number = 0
-    # The request has failed in a way that does not show whether the append is stored.
-    is_in_doubt = False
     carrier: "_Carrier | None" = None
 
-    def __init__(self, append: Append) -> None:
-        self.append = append
-        self.size = append.size + len(append.attrs)
+    def __init__(self, appends: list[Append]) -> None:
+        self.appends = appends
+        self.size = sum(append.size + len(append.attrs) for append in appends)
         self.changed = Signal()
 
     def abandon(self) -> None:
