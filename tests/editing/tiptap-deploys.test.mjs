@@ -8,8 +8,14 @@ import { startServer, until } from "../support/server.mjs"
 import { Headwater } from "./client.mjs"
 import { importRecipes } from "./guides.mjs"
 
-const server = await startServer(process.env.HEADWATER_BINARY, ["serve", "--bucket", "demo"])
-const bucket = new Headwater(server.url).bucket("demo")
+const BINARY = { contentType: "application/octet-stream" }
+const LOCKED = "This editor cannot show the document. Reload the page."
+
+process.env.HEADWATER_ROOT_KEY = randomUUID()
+const flags = ["serve", "--auth", "--bucket", "demo"]
+const server = await startServer(process.env.HEADWATER_BINARY, flags)
+const root = new Headwater(server.url, process.env.HEADWATER_ROOT_KEY)
+const bucket = root.bucket("demo")
 const window = new Window()
 after(() => Promise.all([server.stop(), window.happyDOM.close()]))
 for (const name of ["window", "document", "navigator", "Node", "requestAnimationFrame"]) {
@@ -23,15 +29,24 @@ const EXTENSIONS = `
   Extension.create({
     addGlobalAttributes: () => [{ types: ["paragraph", "bold", "listItem"], attributes: { lang: {} } }],
   }),`
+const TITLE = `
+  Node.create({ name: "doc", topNode: true, content: "title block+" }),
+  Node.create({ name: "title", content: "text*", renderHTML: () => ["header", 0] }),`
 const [older] = await importRecipes("docs/guides/tiptap.md")
 const [newer] = await importRecipes("docs/guides/tiptap.md", (code) =>
   code
     .replace("{ Editor }", "{ Editor, Extension, Mark, Node }")
     .replace("StarterKit.configure({", `${EXTENSIONS} $& listItem: false,`),
 )
-const [strict] = await importRecipes("docs/guides/tiptap.md", (code) =>
-  code.replace("editor.schema, options.onError", "$&, { strictNesting: true }"),
+const [titled, { correctTitles }] = await importRecipes("docs/guides/tiptap.md", (code) =>
+  code
+    .replace("{ Editor }", "{ Editor, Node }")
+    .replace("StarterKit.configure({", `${TITLE} $& document: false,`),
 )
+const { getSchema } = await import("@tiptap/core")
+const { StarterKit } = await import("@tiptap/starter-kit")
+const { guardSchema, syncYDoc } = await import("headwater-client/yjs")
+const Y = await import("yjs")
 
 const text = (letters, ...marks) => ({ type: "text", text: letters, marks })
 const node = (type, ...content) => ({ type, content })
@@ -48,22 +63,24 @@ const UNKNOWN = {
   nesting: node("bulletList", node("listItem", node("heading", text("Work")))),
 }
 
+function openTab(t, id, version, ofUser = bucket) {
+  const errors = []
+  const { editor, close } = version.openEditor({
+    element: window.document.body.appendChild(window.document.createElement("div")),
+    bucket: ofUser,
+    id,
+    user: { name: "Ada", color: "#0b7285" },
+    onError: (error) => errors.push(error.message),
+  })
+  t.after(close)
+  return { editor, errors, shows: (word) => until(() => editor.getText().includes(word)) }
+}
+
 /** Returns two tabs of a new document, and a function that opens more. */
 async function begin(t, block, ofAuthor = newer) {
   const id = randomUUID()
   await older.createDocument(bucket, id)
-  function open(version) {
-    const errors = []
-    const { editor, close } = version.openEditor({
-      element: window.document.body.appendChild(window.document.createElement("div")),
-      bucket,
-      id,
-      user: { name: "Ada", color: "#0b7285" },
-      onError: (error) => errors.push(error.message),
-    })
-    t.after(close)
-    return { editor, errors, shows: (word) => until(() => editor.getText().includes(word)) }
-  }
+  const open = (version) => openTab(t, id, version)
   const author = open(ofAuthor)
   await author.shows("Agenda")
   author.editor.commands.setContent(node("doc", block, paragraph("End")))
@@ -86,7 +103,7 @@ for (const [kind, block] of Object.entries(UNKNOWN)) {
     for (const tab of kind === "nesting" ? [old] : [old, open(older)]) {
       await until(() => !tab.editor.isEditable)
       tab.editor.commands.insertContentAt(1, "late")
-      assert.deepEqual(tab.errors, ["This editor cannot show the document. Reload the page."])
+      assert.deepEqual(tab.errors, [LOCKED])
     }
     append(author, " done")
     const reader = open(newer)
@@ -117,6 +134,8 @@ test("two people who together remove the paragraphs of a list item can reload an
   const later = open(older)
   await later.shows("End")
   append(later, " more")
+  const filled = "<ul><li><p></p><ul><li><p>c</p></li></ul></li></ul><p>End more</p>"
+  assert.equal(later.editor.getHTML(), filled)
   await open(older).shows("End more")
   assert.deepEqual(later.errors, [])
 })
@@ -129,27 +148,133 @@ test("an old tab locks if a deletion leaves new nesting", async (t) => {
   await open(newer).shows("Work")
 })
 
-test("after a reload, an old tab removes wrong nesting, warns, and can edit", async (t) => {
-  const warn = t.mock.method(console, "warn", () => {})
-  const { author, old: locked, open } = await begin(t, paragraph("Work"))
-  author.editor.commands.setContent(node("doc", UNKNOWN.nesting, paragraph("End")))
-  await until(() => !locked.editor.isEditable)
-  const old = open(older)
+function element(name, ...children) {
+  const created = new Y.XmlElement(name)
+  created.insert(
+    0,
+    children.map((child) => (typeof child === "string" ? new Y.XmlText(child) : child)),
+  )
+  return created
+}
+const listOf = (...children) => element("bulletList", element("listItem", ...children))
+const headingInList = () => [listOf(element("heading", "Work")), element("paragraph", "End")]
+const FILLED = "<ul><li><p></p><h1>Work</h1></li></ul><p>End</p>"
+
+/** A new document with these blocks, and a script that has it open. */
+async function store(t, blocks) {
+  const id = randomUUID()
+  await older.createDocument(bucket, id)
+  const stream = bucket.stream(`doc-${id}`, BINARY)
+  const doc = new Y.Doc()
+  const log = syncYDoc(doc, stream, { snapshotEvery: Infinity })
+  t.after(() => doc.destroy())
+  const fragment = doc.getXmlFragment("default")
+  fragment.push(blocks)
+  await log.flush()
+  await log.whenLoaded
+  async function publish() {
+    await stream.publishSnapshot((await stream.head()).offset, Y.encodeStateAsUpdate(doc))
+  }
+  return { id, stream, fragment, log, publish }
+}
+
+test("an old tab that loads new nesting keeps it, and can edit", async (t) => {
+  const { id } = await store(t, headingInList())
+  const [author, old] = [openTab(t, id, newer), openTab(t, id, older)]
   await old.shows("End")
   append(old, " more")
-  await until(() => author.editor.getHTML() === "<p>End more</p>")
+  await author.shows("End more")
+  assert.equal(author.editor.getHTML(), FILLED.replace("End", "End more"))
   assert.deepEqual([...author.errors, ...old.errors], [])
-  assert.match(String(warn.mock.calls.map((call) => call.arguments)), /deletes a listItem node/)
 })
 
-test("by default, an old tab also locks when it loads new nesting", async (t) => {
-  const { author, old: locked, open } = await begin(t, paragraph("Work"))
-  author.editor.commands.setContent(node("doc", UNKNOWN.nesting, paragraph("End")))
-  await until(() => !locked.editor.isEditable)
-  const old = open(strict)
+test("a snapshot's nesting is not filled again if a later update has filled it", async (t) => {
+  const { id, stream, fragment, log, publish } = await store(t, headingInList())
+  await publish()
+  // The update that fills comes several pages after the snapshot.
+  const padding = new Y.Doc()
+  padding.getText("padding").insert(0, "x".repeat(1 << 20))
+  for (let page = 0; page < 6; page++) await stream.append([Y.encodeStateAsUpdate(padding)])
+  fragment
+    .get(0)
+    .get(0)
+    .insert(0, [element("paragraph")])
+  await log.flush()
+  const old = openTab(t, id, older)
+  await old.shows("End")
+  assert.deepEqual([old.editor.getHTML(), old.errors], [FILLED, []])
+})
+
+test("a viewer sees new nesting and later edits, without an error", async (t) => {
+  const { id, fragment } = await store(t, headingInList())
+  const { token } = await root.keys.create({ scopes: ["demo:read", "demo/presence-*:append"] })
+  const refused = []
+  const client = new Headwater(server.url, token, {
+    async fetch(...request) {
+      const response = await fetch(...request)
+      if (response.status === 403) refused.push(response)
+      return response
+    },
+  })
+  const viewer = openTab(t, id, older, client.bucket("demo"))
+  // The server refuses the guide's check for a viewer, and the empty paragraph.
+  await until(() => refused.length >= 2)
+  fragment.push([element("paragraph", "Later")])
+  await viewer.shows("Later")
+  assert.deepEqual([viewer.editor.getHTML(), viewer.errors], [`${FILLED}<p>Later</p>`, []])
+  assert.doesNotMatch(fragment.toString(), /<paragraph><.paragraph>/)
+})
+
+test("a tab that locks while it loads inserts nothing", async (t) => {
+  const { id, stream } = await store(t, [...headingInList(), element("callout", "New")])
+  const { offset } = await stream.head()
+  const old = openTab(t, id, older)
   await until(() => old.errors.length > 0)
-  append(author, " done")
-  const reader = open(newer)
-  await reader.shows("End done")
-  assert.match(reader.editor.getHTML(), /<li><h1>Work/)
+  await openTab(t, id, newer).shows("New")
+  assert.deepEqual([old.errors, (await stream.head()).offset], [[LOCKED], offset])
+})
+
+test("an open tab does not delete an emptied node that has attributes", async (t) => {
+  const list = element("orderedList", element("listItem", element("paragraph", "a")))
+  list.setAttribute("start", 7)
+  const { id } = await store(t, [list, element("paragraph", "End")])
+  const open = openTab(t, id, older)
+  await open.shows("End")
+  list.delete(0)
+  await until(() => open.errors.length > 0)
+  const later = openTab(t, id, older)
+  await later.shows("End")
+  assert.equal(later.editor.getHTML(), '<ol start="7"><li><p></p></li></ol><p>End</p>')
+})
+
+test("a missing title is inserted", async (t) => {
+  const { id, fragment } = await store(t, [element("paragraph", "End")])
+  openTab(t, id, titled)
+  await until(() => fragment.toString() === "<title></title><paragraph>End</paragraph>")
+})
+
+test("a surplus title locks the document until the guide's script corrects it", async (t) => {
+  const blocks = [element("title", "One"), element("title", "Two"), element("paragraph", "End")]
+  const { id, stream, publish } = await store(t, blocks)
+  await publish()
+  const locked = openTab(t, id, titled)
+  await until(() => !locked.editor.isEditable)
+  assert.deepEqual(locked.errors, [LOCKED])
+  await correctTitles(stream)
+  const later = openTab(t, id, titled)
+  await later.shows("End")
+  assert.equal(later.editor.getHTML(), "<header>One</header><p>Two</p><p>End</p>")
+  assert.deepEqual(later.errors, [])
+})
+
+test("with another provider, only the first update is filled", () => {
+  const [author, doc] = [new Y.Doc(), new Y.Doc()]
+  const fragment = doc.getXmlFragment("default")
+  guardSchema(fragment, getSchema([StarterKit]), () => {})
+  author.on("update", (update) => Y.applyUpdate(doc, update))
+  author.getXmlFragment("default").push(headingInList())
+  assert.match(fragment.toString(), /<paragraph><.paragraph><heading>Work/)
+  assert.equal(doc.isDestroyed, false)
+  author.getXmlFragment("default").push(headingInList())
+  assert.equal(doc.isDestroyed, true)
 })

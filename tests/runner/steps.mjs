@@ -764,9 +764,16 @@ const GROUPS = {
     react_18: {
       purpose: "the hooks pass their tests with React 18",
       seconds: 20,
-      run: "tests/react-18/run",
+      run: "tests/peers/run react@18",
       needs: ["debug", "typescript_package"],
-      writes: ["sdk/typescript"],
+      reads: ["sdk/typescript"],
+    },
+    peers: {
+      purpose: "the TypeScript package works with the oldest and the newest version of each peer",
+      seconds: 400,
+      run: "tests/peers/run",
+      needs: ["debug", "typescript_package", "python_package"],
+      reads: ["sdk/typescript"],
     },
     accessibility: {
       purpose: "the console works in the whole Chromium, and axe finds no violation in its views",

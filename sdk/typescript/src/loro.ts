@@ -1,7 +1,7 @@
 import type { LoroDoc, PeerID } from "loro-crdt"
 import { Backlog } from "./documents/backlog.js"
 import type { Binding } from "./documents/binding.js"
-import { idsBefore, isTooOld, LoroHistory } from "./documents/loro-history.js"
+import { idsBefore, idsOfImport, LoroHistory } from "./documents/loro-history.js"
 import { Ranges, span } from "./documents/ranges.js"
 import { SharedLog, type SharedLogOptions } from "./documents/shared-log.js"
 import type { Stream } from "./stream.js"
@@ -89,21 +89,32 @@ function bind(doc: LoroDoc, log: SharedLog<Uint8Array>): Binding<Uint8Array> {
       // Loro 1.17 can panic on a snapshot if the document has begun with another one.
       importAll([(!log.signal.aborted && history.updateFor(doc)) || snapshot])
     }
-    const errors: unknown[] = []
-    const tooOld: Uint8Array[] = []
-    const good = updates.filter((update) => {
+    const refused = new Map<Uint8Array, unknown>()
+    for (const update of updates) {
       try {
         backlog.markStored(history.add(update))
-        return true
       } catch (error) {
-        if (isTooOld(error) && !source.isShallow()) tooOld.push(update)
-        else errors.push(error)
-        return false
+        refused.set(update, error)
       }
-    })
+    }
     history.prune()
-    importAll([...good, ...tooOld])
-    for (const error of errors) log.report(toError(error))
+    importAll(updates.filter((update) => !refused.has(update)))
+    for (const [update, error] of refused) {
+      // The snapshots come from the history, so they lack the update even if the document has it.
+      if (importOlder(update)) log.skipped.add(update)
+      else log.skip(update, toError(error))
+    }
+  }
+
+  /** A shallow history refuses an edit from before its start, but a full document can take it. */
+  function importOlder(update: Uint8Array): boolean {
+    if (log.signal.aborted || !history.isShallow || doc.isShallow()) return false
+    try {
+      backlog.markStored(idsOfImport(doc.import(update)))
+      return true
+    } catch {
+      return false
+    }
   }
 
   commit()

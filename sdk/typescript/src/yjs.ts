@@ -9,6 +9,7 @@ import {
 } from "yjs"
 import { Backlog } from "./documents/backlog.js"
 import type { Binding } from "./documents/binding.js"
+import { FILLING, guardedDocs } from "./documents/schema-guard.js"
 import { SharedLog, type SharedLogOptions } from "./documents/shared-log.js"
 import {
   encodeIds,
@@ -20,7 +21,7 @@ import {
 import type { Stream } from "./stream.js"
 
 export { syncPresence } from "./documents/presence.js"
-export { type EditorSchema, type GuardOptions, guardSchema } from "./documents/schema-guard.js"
+export { type EditorSchema, guardSchema } from "./documents/schema-guard.js"
 
 /**
  * Syncs a Yjs document through a binary stream, until `close` or `doc.destroy`. Content from a
@@ -101,6 +102,27 @@ function bind(doc: Doc, log: SharedLog<Uint8Array>): Binding<Uint8Array> {
     if (failure) throw failure.error
   }
 
+  function mergeAtOnce(snapshot: Uint8Array | undefined, updates: Uint8Array[]) {
+    if (!snapshot && updates.length === 0 && !untried()) return
+    const reports: (() => void)[] = []
+    inTransaction(() => {
+      if (snapshot) apply(snapshot)
+      for (const update of updates) {
+        try {
+          apply(update)
+        } catch (error) {
+          reports.push(() => log.skip(update, error))
+        }
+      }
+      try {
+        retryHeldBack()
+      } catch (error) {
+        reports.push(() => log.report(error))
+      }
+    })
+    for (const report of reports) report()
+  }
+
   function markStored(update: Uint8Array) {
     try {
       backlog.markStored(idsOfUpdate(update))
@@ -110,25 +132,16 @@ function bind(doc: Doc, log: SharedLog<Uint8Array>): Binding<Uint8Array> {
   }
 
   return {
+    loadsAtOnce: () => guardedDocs.has(doc),
     merge({ snapshot, messages }) {
       if (log.signal.aborted) {
         for (const update of snapshot ? [snapshot, ...messages] : messages) markStored(update)
         return
       }
-      if (snapshot) inTransaction(() => apply(snapshot))
-      if (messages.length === 0 && !untried()) return
-      const errors: unknown[] = []
-      const steps = [...messages.map((update) => () => apply(update)), retryHeldBack]
-      inTransaction(() => {
-        for (const step of steps) {
-          try {
-            step()
-          } catch (error) {
-            errors.push(error)
-          }
-        }
-      })
-      for (const error of errors) log.report(error)
+      if (snapshot && !guardedDocs.has(doc)) {
+        mergeAtOnce(snapshot, [])
+        mergeAtOnce(undefined, messages)
+      } else mergeAtOnce(snapshot, messages)
     },
     makeSnapshot: () => encodeStateAsUpdate(doc),
     // A snapshot includes the updates that wait for a dependency, even those from a peer.
@@ -164,7 +177,7 @@ function bind(doc: Doc, log: SharedLog<Uint8Array>): Binding<Uint8Array> {
 function watch(doc: Doc, log: SharedLog<Uint8Array>, backlog: Backlog) {
   const unwatch = watchUpdates(
     doc,
-    (update) => log.send(update),
+    (update, origin) => (origin === FILLING ? log.offerRepair(update) : log.send(update)),
     // This includes the log's own transactions: they can complete a peer's pending update.
     (transaction) => backlog.add(idsOfTransaction(transaction)),
   )
@@ -181,16 +194,16 @@ function watch(doc: Doc, log: SharedLog<Uint8Array>, backlog: Backlog) {
 /** Tells this client's edits from other changes, until the returned function is called. */
 function watchUpdates(
   doc: Doc,
-  onEdit: (update: Uint8Array) => void,
+  onEdit: (update: Uint8Array, origin: unknown) => void,
   onOther?: (transaction: Transaction) => void,
 ): () => void {
   let isMerging = false
-  const onUpdate = (update: Uint8Array, _origin: unknown, _doc: Doc, transaction: Transaction) => {
+  const onUpdate = (update: Uint8Array, origin: unknown, _doc: Doc, transaction: Transaction) => {
     const { local, beforeState, afterState } = transaction
     isMerging ||= !local
     // After a merge, each client deletes redundant formatting in a local transaction.
     const isCleanup = isMerging && beforeState.get(doc.clientID) === afterState.get(doc.clientID)
-    if (local && !isCleanup) onEdit(update)
+    if (local && !isCleanup) onEdit(update, origin)
     else onOther?.(transaction)
   }
   const onIdle = () => {

@@ -5,9 +5,11 @@ import type { Status } from "./options.js"
 export interface Binding<T> {
   /** Its updates are worthless once the log is closed. */
   isEphemeral?: boolean
+  /** Whether the first `merge` has to get all stored content, and not only its beginning. */
+  loadsAtOnce?(): boolean
   /**
-   * Reports and skips bad updates. An exception closes the log. A log that closed with a backlog
-   * before it had loaded calls it for the comparison: the state must not change then.
+   * Passes bad updates to the log's `skip`. An exception closes the log. A log that closed with a
+   * backlog before it had loaded calls it for the comparison: the state must not change then.
    */
   merge(batch: Batch<T>): void
   makeSnapshot(): Uint8Array

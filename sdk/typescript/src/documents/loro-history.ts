@@ -9,8 +9,8 @@ import { Ranges } from "./ranges.js"
 export class LoroHistory {
   readonly #create: () => LoroDoc
   #doc: LoroDoc
-  /** Valid updates that `export` leaves out, by their bytes. Without `ids`, that is for ever. */
-  readonly #leftOut = new Map<string, { update: Uint8Array; ids?: Ranges }>()
+  /** Updates that wait for a dependency, by their bytes. `export` leaves them out. */
+  readonly #leftOut = new Map<string, { update: Uint8Array; ids: Ranges }>()
 
   /** Takes the class from `like`, because each build of Loro has its own WebAssembly instance. */
   constructor(like: LoroDoc) {
@@ -23,6 +23,10 @@ export class LoroHistory {
     return idsBefore(this.#doc.oplogVersion())
   }
 
+  get isShallow(): boolean {
+    return this.#doc.isShallow()
+  }
+
   /** Begins again, because only an empty document can import every shallow snapshot. */
   load(snapshot: Uint8Array): Ranges {
     this.free()
@@ -33,8 +37,7 @@ export class LoroHistory {
 
   /** Returns the operations that are new or pending. Throws if Loro refuses the update. */
   add(update: Uint8Array): Ranges {
-    const { success, pending } = this.#import(update)
-    return idsOfSpans(success).addAll(idsOfSpans(pending))
+    return idsOfImport(this.#import(update))
   }
 
   makeSnapshot(): Uint8Array {
@@ -43,7 +46,7 @@ export class LoroHistory {
 
   /** What `doc` lacks. Nothing if it is empty or this history is shallow: that takes a snapshot. */
   updateFor(doc: LoroDoc): Uint8Array | undefined {
-    if (doc.opCount() === 0 || this.#doc.isShallow()) return undefined
+    if (doc.opCount() === 0 || this.isShallow) return undefined
     const from = doc.oplogVersion()
     const update = this.#doc.export({ mode: "update", from })
     from.free()
@@ -69,7 +72,7 @@ export class LoroHistory {
     if (this.#leftOut.size === 0) return
     const imported = this.ids
     for (const [key, { ids }] of this.#leftOut) {
-      if (ids?.without(imported).isEmpty) this.#leftOut.delete(key)
+      if (ids.without(imported).isEmpty) this.#leftOut.delete(key)
     }
   }
 
@@ -79,26 +82,20 @@ export class LoroHistory {
   }
 
   #import(update: Uint8Array): ImportStatus {
-    try {
-      const status = this.#doc.import(update)
-      if (status.pending) this.#leaveOut(update, idsOfSpans(status.pending))
-      // A detached document computes no state, but cannot begin with a shallow snapshot.
-      if (status.success.size > 0 && !this.#doc.isDetached()) this.#doc.detach()
-      return status
-    } catch (error) {
-      // A client with the full history can still import it.
-      if (isTooOld(error)) this.#leaveOut(update)
-      throw error
+    const status = this.#doc.import(update)
+    if (status.pending) {
+      this.#leftOut.set(update.join(), { update: update.slice(), ids: idsOfSpans(status.pending) })
     }
-  }
-
-  #leaveOut(update: Uint8Array, ids?: Ranges) {
-    this.#leftOut.set(update.join(), { update: update.slice(), ids })
+    // A detached document computes no state, but cannot begin with a shallow snapshot.
+    if (status.success.size > 0 && !this.#doc.isDetached()) this.#doc.detach()
+    return status
   }
 }
 
-/** Whether Loro has refused a valid update, for a document that is shallow. */
-export const isTooOld = (error: unknown) => /shallow history/.test(String(error))
+/** The operations that an import has added, or left pending. */
+export function idsOfImport({ success, pending }: ImportStatus): Ranges {
+  return idsOfSpans(success).addAll(idsOfSpans(pending))
+}
 
 export function idsBefore(version: VersionVector): Ranges {
   const ids = new Ranges()

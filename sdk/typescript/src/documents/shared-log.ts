@@ -10,7 +10,9 @@ import { protectFromRule } from "../write/protection.js"
 import { CLOSE_TIMEOUT_MS, unsentError, type Writer, type WriterOptions } from "../write/writer.js"
 import type { Binding } from "./binding.js"
 import { createIfMissing } from "./creation.js"
+import { joinFirstLoad } from "./first-load.js"
 import type { SharedLogOptions, Status } from "./options.js"
+import { SkippedUpdates } from "./skipped-updates.js"
 import { Snapshots } from "./snapshots.js"
 
 export type { SharedLogOptions, Status }
@@ -24,7 +26,8 @@ export interface Replica<T> {
   load: (snapshot: Uint8Array) => void
   /**
    * Merges updates, including this client's own. After an exception it gets each update again,
-   * alone. An update that fails then is reported and skipped.
+   * alone. An update that fails then is reported and skipped, but stays in the stream for clients
+   * that understand it.
    */
   apply: (updates: T[]) => void
   /** Returns the whole state, in the form that `load` takes. */
@@ -65,8 +68,16 @@ function applyOrSkip<T>(log: SharedLog<T>, updates: T[], apply: (updates: T[]) =
   try {
     apply([...updates])
   } catch (error) {
-    const results = updates.map((update) => log.guard(() => apply([update])))
-    if (results.every(Boolean)) log.report(error)
+    let hasSkipped = false
+    for (const update of updates) {
+      try {
+        apply([update])
+      } catch (errorOfUpdate) {
+        log.skip(update, errorOfUpdate)
+        hasSkipped = true
+      }
+    }
+    if (!hasSkipped) log.report(error)
   }
 }
 
@@ -80,6 +91,8 @@ function explainFullQueue(updateBytes: number, limit: number): string {
 export class SharedLog<T> {
   /** Resolves when the replica first has the stored content. Rejects if it closes before that. */
   readonly whenLoaded: Promise<void>
+  /** @internal */
+  readonly skipped = new SkippedUpdates<T>()
   readonly #stream: Stream<T>
   readonly #options: SharedLogOptions
   readonly #binding: Binding<T>
@@ -107,6 +120,8 @@ export class SharedLog<T> {
   #hasEdits = false
   /** An editor can make edits by itself while it loads, so only later ones are the user's. */
   #hasEditsSinceLoad = false
+  /** Whether an update was queued whose loss the application has to know of. */
+  #hasNeededUpdates = false
   /** The server's 403 for updates that were only offered, or made before the load. */
   #refusal?: unknown
   /** Updates that the writer did not take. */
@@ -192,6 +207,12 @@ export class SharedLog<T> {
 
   /** @internal Like `send`, for an update that is no edit of this client: a viewer stays live. */
   offer(update: T): void {
+    this.#hasNeededUpdates = true
+    this.offerRepair(update)
+  }
+
+  /** @internal Like `offer`, for an update that each client can make. Its refusal is no error. */
+  offerRepair(update: T): void {
     this.#binding.onSend?.(update)
     if (this.signal.aborted) this.#dropped++
     else this.#enqueue(update)
@@ -271,6 +292,11 @@ export class SharedLog<T> {
     }
   }
 
+  /** @internal Reports an update that cannot be applied, and keeps snapshots from discarding it. */
+  skip(update: T, error: unknown): void {
+    if (this.skipped.add(update)) this.report(error)
+  }
+
   /** @internal Runs `step`. If it throws, reports that and returns false. */
   guard(step: () => void): boolean {
     try {
@@ -302,7 +328,8 @@ export class SharedLog<T> {
       })
     }
     const options = { bootstrap: true, skipGaps, signal, onState }
-    for await (const batch of this.#stream.follow(options)) {
+    const batches = this.#stream.follow(options)
+    for await (const batch of joinFirstLoad(batches, this.#binding)) {
       this.#incarnation = batch.incarnation ?? this.#incarnation
       this.#binding.merge(batch)
       if (this.signal.aborted && batch.upToDate) return
@@ -359,6 +386,7 @@ export class SharedLog<T> {
       failure ??= error
     }
     if (!hasFailed && this.#binding.hasBacklog?.()) {
+      this.#hasNeededUpdates = true
       await this.#queueBacklog(closeTimeoutMs / 2).catch(keep)
     }
     this.#reading.abort()
@@ -366,7 +394,7 @@ export class SharedLog<T> {
     for (const remove of this.#removeListeners) remove()
     this.#binding.free?.()
     if (hasFailed || isEphemeral || failure === undefined) return undefined
-    this.#callOnError(failure)
+    if (this.#hasNeededUpdates) this.#callOnError(failure)
     return failure
   }
 
@@ -401,6 +429,7 @@ export class SharedLog<T> {
     try {
       const update = this.#binding.takeBacklog?.(KEEPALIVE_BYTES)
       if (update === undefined) return
+      this.#hasNeededUpdates = true
       this.#binding.onSend?.(update)
       this.#enqueue(update)
     } catch {
@@ -446,7 +475,7 @@ export class SharedLog<T> {
     if (this.isReadOnly) return
     if (this.#hasEditsSinceLoad || !hasStatus(error, 403)) return this.fail(error)
     this.#refusal = error
-    this.report(error)
+    if (this.#hasNeededUpdates) this.report(error)
     this.#setWriterRetrying(false)
   }
 

@@ -13,7 +13,7 @@
  * already due when a client loads the stream, that client publishes one with its first update.
  */
 
-import { type Codec, formatOffset, utf8 } from "../codec.js"
+import { type Codec, formatOffset } from "../codec.js"
 import { hasStatus, ignore } from "../errors.js"
 import { isTemporary } from "../http/retry.js"
 import type { Batch } from "../read/reader.js"
@@ -24,6 +24,8 @@ import { CLOSE_TIMEOUT_MS } from "../write/writer.js"
 import type { Binding } from "./binding.js"
 import type { SharedLogOptions } from "./options.js"
 import type { Range } from "./ranges.js"
+import { bytesOf, sizeOf } from "./sizes.js"
+import type { SkippedUpdates } from "./skipped-updates.js"
 
 const EVERY_BYTES = 256 << 10
 /** Without `snapshotEvery`, a snapshot is at most this many times as large as its new updates. */
@@ -42,6 +44,7 @@ const BEYOND_ANY_TAIL = Number.MAX_SAFE_INTEGER
 /** What the snapshots need from their log. */
 interface Log<T> {
   readonly signal: AbortSignal
+  readonly skipped: SkippedUpdates<T>
   offer(update: T): void
   flushUpdates(): Promise<void>
   report(error: unknown): void
@@ -270,8 +273,9 @@ export class Snapshots<T> {
   #make(isWanted: (leftOutBytes: number) => boolean): Uint8Array | undefined {
     this.#log.signal.throwIfAborted()
     this.#stopWaiting()
+    const skipped = this.#log.skipped.all()
     const snapshot = this.#binding.makeSnapshot()
-    const appended = this.#binding.appendBeforeSnapshot?.() ?? []
+    const appended = [...skipped, ...(this.#binding.appendBeforeSnapshot?.() ?? [])]
     this.#size = snapshot.length
     if (!isWanted(sizeOf(appended))) return undefined
     for (const update of appended) this.#log.offer(update)
@@ -289,14 +293,6 @@ export class Snapshots<T> {
       .catch(ignore("SNAPSHOT_STALE", "SNAPSHOT_CONFLICT", "RETENTION_BACKWARDS"))
     this.#previous = offset
   }
-}
-
-function sizeOf(updates: unknown[]): number {
-  return updates.reduce<number>((sum, update) => sum + bytesOf(update).length, 0)
-}
-
-function bytesOf(value: unknown): Uint8Array {
-  return value instanceof Uint8Array ? value : utf8(JSON.stringify(value))
 }
 
 /** FNV-1a. A collision costs one more upload at most. */
