@@ -1,7 +1,7 @@
 """A page with the TypeScript package loses its network for a while, and then goes on.
 
-Firefox and WebKit never repeat the download of a module that has failed, so code that loads at its
-first use would stay broken until a reload.
+Some browsers never repeat the download of a module that has failed, so code that loads at its first
+use would stay broken until a reload.
 """
 
 import functools
@@ -47,20 +47,24 @@ def setUpModule():
 
 
 class Site(http.server.ThreadingHTTPServer):
-    """Serves a folder, and closes each connection at once while it is offline."""
+    """Serves a folder, and closes each connection without a response while it is offline."""
 
     is_offline = False
 
     class Files(http.server.SimpleHTTPRequestHandler):
+        def do_GET(self):
+            if self.server.is_offline:
+                self.server.missed.append(self.path)
+            else:
+                super().do_GET()
+
         def log_message(self, *_words):
             pass
 
     def __init__(self, folder):
         super().__init__(("127.0.0.1", 0), functools.partial(self.Files, directory=folder))
+        self.missed = []
         threading.Thread(target=self.serve_forever, daemon=True).start()
-
-    def verify_request(self, _request, _address):
-        return not self.is_offline
 
 
 class Offline:
@@ -102,6 +106,7 @@ class Offline:
 
         results = page.run("return await Promise.all(window.results)")
         self.assertEqual(results, [42, "hello", "counter", "counter"])
+        self.assertEqual([path for path in site.missed if path.endswith(".js")], [])
 
 
 class InFirefox(Offline, unittest.TestCase):

@@ -1,7 +1,7 @@
 /** Extends the leases of a worker, all in the same requests. */
 
 import { withDeadline } from "../deadline.js"
-import { standardController, unlessAborted } from "../signals.js"
+import { standardController, timerMs, unlessAborted } from "../signals.js"
 import type { HeldWake } from "./held-wake.js"
 
 const BEATS_PER_LEASE = 3
@@ -49,7 +49,7 @@ export class Heartbeats {
     if (dueAt >= this.#dueAt) return
     this.#dueAt = dueAt
     clearTimeout(this.#timer)
-    this.#timer = setTimeout(() => this.#beat(), delayMs)
+    this.#timer = setTimeout(() => this.#beat(), timerMs(delayMs))
   }
 
   /** The next one does not wait for its response, which may never come. */

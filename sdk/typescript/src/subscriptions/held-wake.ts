@@ -2,7 +2,7 @@
 
 import { Timeout, unreachable } from "../errors.js"
 import { type HeldLease, heldLeases } from "../lease.js"
-import { onAbort, standardController } from "../signals.js"
+import { onAbort, standardController, timerMs } from "../signals.js"
 
 export class HeldWake implements HeldLease {
   /** Set when the worker stops, or the lease is lost. */
@@ -53,7 +53,9 @@ export class HeldWake implements HeldLease {
     if (this.isOver || sentAt <= this.#renewedAt) return
     this.#renewedAt = sentAt
     clearTimeout(this.#expiry)
-    this.#expiry = unref(setTimeout(this.#expire, sentAt + this.leaseMs - performance.now()))
+    this.#expiry = unref(
+      setTimeout(this.#expire, timerMs(sentAt + this.leaseMs - performance.now())),
+    )
   }
 
   /** Loses the lease if its time has passed. The timer cannot fire while handlers block. */
