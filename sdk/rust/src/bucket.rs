@@ -110,10 +110,7 @@ impl AsyncBucket {
     /// # Ok(()) }
     /// ```
     pub fn with_lease<'a>(&self, lease: impl Into<Option<&'a Lease>>) -> Result<Self> {
-        let Some(lease) = lease.into().filter(|lease| !lease.as_str().is_empty()) else {
-            return Err(HeadwaterError::bad_argument("the lease is missing: only a pool has one"));
-        };
-        Ok(Self { lease: Some(lease.clone()), ..self.clone() })
+        Ok(Self { lease: Some(Lease::required(lease.into())?), ..self.clone() })
     }
 
     /// Creates the bucket, unless it exists.

@@ -20,7 +20,7 @@ pub struct Lease(Arc<State>);
 
 struct State {
     text: String,
-    /// That of its handler.
+    /// Cancels the lease's handler.
     cancellation: Cancellation,
     writers: watch::Sender<Writers>,
 }
@@ -44,6 +44,14 @@ impl Lease {
     /// The value of the header `Stream-Lease`.
     pub fn as_str(&self) -> &str {
         &self.0.text
+    }
+
+    /// Without this check, a handler of another type of subscription would write unguarded.
+    pub(crate) fn required(lease: Option<&Self>) -> Result<Self> {
+        let lease = lease.filter(|lease| !lease.as_str().is_empty()).cloned();
+        lease.ok_or_else(|| {
+            HeadwaterError::bad_argument("the lease is missing: only a pool has one")
+        })
     }
 
     pub(crate) fn cancellation(&self) -> &Cancellation {

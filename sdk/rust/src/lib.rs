@@ -99,8 +99,8 @@ pub use state::{
 };
 pub use stream::{AsyncStream, CreateOptions, Head, Link};
 pub use subscription::{
-    AsyncSubscription, Delivery, LinkedStream, SubscriptionConfig, SubscriptionInfo, Wake,
-    WorkOptions,
+    AsyncSubscription, Delivery, LinkedStream, RetryAfter, SubscriptionConfig, SubscriptionInfo,
+    Wake, WorkOptions,
 };
 pub use transport::{HttpClient, ResponseBody, ResponseFuture};
 pub use writer::AsyncWriter;

@@ -112,9 +112,10 @@ impl Request {
         Self { pin: pin.cloned(), ..self }.query("incarnation", pin.and_then(IncarnationPin::get))
     }
 
-    /// Makes a write to streams require `lease`.
-    pub(crate) fn leased(self, lease: Option<&Lease>) -> Self {
+    /// Makes a write to streams require `lease`, in place of an earlier one.
+    pub(crate) fn leased(mut self, lease: Option<&Lease>) -> Self {
         let Some(lease) = lease.filter(|_| !self.is_read()) else { return self };
+        self.headers.retain(|(name, _)| name != "stream-lease");
         Self { lease: Some(lease.clone()), ..self }.header("stream-lease", lease.as_str())
     }
 

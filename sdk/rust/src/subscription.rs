@@ -1,16 +1,17 @@
 //! Subscriptions: their configuration, state, links and cursors.
 
+mod batches;
 mod claim;
 mod combiner;
 mod delays;
 mod grant;
 mod options;
-mod pages;
 mod pool;
 mod processing;
 mod pull_wake;
 mod report;
 mod reservation;
+mod retry_after;
 mod slot_requests;
 mod webhook;
 mod webhook_keys;
@@ -24,10 +25,11 @@ use serde_json::{Value, json};
 
 pub use self::options::WorkOptions;
 pub use self::processing::Delivery;
+pub use self::retry_after::RetryAfter;
 pub use self::webhook::Wake;
 use crate::bucket::AsyncBucket;
 use crate::client::AsyncHeadwater;
-use crate::error::Result;
+use crate::error::{HeadwaterError, Result};
 use crate::items::Items;
 use crate::page::Gap;
 use crate::path::segment;
@@ -56,8 +58,8 @@ pub struct SubscriptionConfig(Value);
 impl SubscriptionConfig {
     /// For any number of workers. Each pending stream is leased to one of them at a time.
     ///
-    /// Existing streams start at their oldest message. After its first pool, a server cannot be
-    /// rolled back to a version without pools.
+    /// Existing streams start at their oldest message, unless the pool has a [start](Self::start).
+    /// After its first pool, a server cannot be rolled back to a version without pools.
     pub fn pool() -> Self {
         Self(json!({ "type": POOL_TYPE }))
     }
@@ -90,6 +92,13 @@ impl SubscriptionConfig {
     #[must_use]
     pub fn lease(self, lease: Duration) -> Self {
         self.with("lease_ttl_ms", u64::try_from(lease.as_millis()).unwrap_or(u64::MAX))
+    }
+
+    /// With `now`, a new pool leaves out the messages that its streams already have. If the pool
+    /// exists, it has no effect.
+    #[must_use]
+    pub fn start(self, start: &str) -> Self {
+        self.with("start", start)
     }
 
     /// A text for people.
@@ -162,6 +171,11 @@ pub struct LinkedStream {
     pub attempt: Option<u64>,
 }
 
+#[derive(Deserialize)]
+struct Version {
+    version: String,
+}
+
 fn is_pool<'de, D: Deserializer<'de>>(name: D) -> Result<bool, D::Error> {
     String::deserialize(name).map(|name| name == POOL_TYPE)
 }
@@ -205,8 +219,17 @@ impl AsyncSubscription {
         Ok(Self { session: session.clone(), scope: scope.to_owned(), id: id.to_owned(), path })
     }
 
-    /// Creates the subscription, unless it exists with the same configuration.
+    /// Creates the subscription, unless it exists with the same configuration. A pool compares
+    /// only what `config` names.
     pub async fn create(&self, config: &SubscriptionConfig) -> Result<()> {
+        if let Some(start) = config.0.get("start") {
+            if start != "now" || config.0["type"] != POOL_TYPE {
+                return Err(HeadwaterError::bad_argument(
+                    "only a pool takes `start`, and only `now`",
+                ));
+            }
+            self.require_start().await?;
+        }
         self.request(Method::PUT, "").json_body(&config.0).send().await.map(drop)
     }
 
@@ -259,6 +282,19 @@ impl AsyncSubscription {
     /// Deletes the subscription, if it exists.
     pub async fn delete(&self) -> Result<()> {
         self.request(Method::DELETE, "").send().await.map(drop)
+    }
+
+    /// An older server would ignore `start`, and queue all history.
+    async fn require_start(&self) -> Result<()> {
+        let Version { version } = self.session.request(Method::GET, "/-/version").json().await?;
+        let mut numbers = version.split('.').map(|number| number.parse().unwrap_or(0_u64));
+        if (numbers.next(), numbers.next()) >= (Some(0), Some(14)) {
+            return Ok(());
+        }
+        let detail = format!(
+            "`start` needs a server of version 0.14.0 or later, and this one has {version}"
+        );
+        Err(HeadwaterError::refused(409, "UPGRADE_INCOMPLETE", detail))
     }
 
     async fn patch(&self, change: Value) -> Result<()> {

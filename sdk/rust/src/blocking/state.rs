@@ -5,6 +5,7 @@ use std::fmt;
 use super::{Bucket, Runner, Stream};
 use crate::cancellation::Cancellation;
 use crate::error::{HeadwaterError, Result};
+use crate::lease::Lease;
 use crate::runtime::{CallersRuntime, block_on_this_thread};
 use crate::state::{
     AsyncStateHandle, Cache, Erased, HandleSet, Loaded, Member, Updated, VersionedState, update_all,
@@ -71,6 +72,11 @@ impl<S: VersionedState> StateHandle<S> {
     #[must_use]
     pub fn with_cancellation(&self, cancellation: &Cancellation) -> Self {
         Self { inner: self.inner.clone(), runner: Runner::new(cancellation) }
+    }
+
+    /// A clone whose writes require `lease`: see [`AsyncStateHandle::with_lease`].
+    pub fn with_lease<'a>(&self, lease: impl Into<Option<&'a Lease>>) -> Result<Self> {
+        Ok(Self { inner: self.inner.with_lease(lease)?, runner: self.runner.clone() })
     }
 
     /// The present state. Fails with `OFFSET_TRIMMED` if discarded events are missing from it.

@@ -132,7 +132,7 @@ impl Subscription {
             self.runner.run_on_this_thread(self.inner.work_awaiting_handlers(
                 worker,
                 options,
-                |delivery| handlers::spawn(scope, &caller, &handler, delivery),
+                handlers::on_threads(scope, &caller, &handler),
                 |stream, error| caller.run(|| on_error(stream, error)),
             ))
         })
@@ -168,7 +168,7 @@ impl Subscription {
             self.runner.run_on_this_thread(self.inner.process_awaiting_handlers(
                 wake,
                 options,
-                |delivery| handlers::spawn(scope, &caller, &handler, delivery),
+                handlers::on_threads(scope, &caller, &handler),
                 |stream, error| caller.run(|| on_error(stream, error)),
             ))
         })

@@ -10,6 +10,7 @@ use super::definition::{State, VersionedState, describe_owner};
 use super::loader::Folded;
 use super::turn::{Kept, Turn};
 use crate::error::{HeadwaterError, REPLACED_CODE, Result};
+use crate::lease::Lease;
 use crate::request::Request;
 use crate::retry::Patience;
 use crate::snapshot_info::Owner;
@@ -131,6 +132,17 @@ impl<S: VersionedState> AsyncStateHandle<S> {
         Self { on_error: Some(Arc::new(report)), ..self }
     }
 
+    /// A clone whose writes require `lease`: see [`with_lease`](crate::AsyncBucket::with_lease).
+    ///
+    /// It shares the kept state, so a worker does not load that again at each turn.
+    pub fn with_lease<'a>(&self, lease: impl Into<Option<&'a Lease>>) -> Result<Self> {
+        let lease = Lease::required(lease.into())?;
+        let mut leased = self.clone();
+        let creation = self.creation.as_deref().map(|it| it.clone().leased(Some(&lease)));
+        (leased.stream.lease, leased.creation) = (Some(lease), creation.map(Arc::new));
+        Ok(leased)
+    }
+
     /// The present state. Fails with `OFFSET_TRIMMED` if discarded events are missing from it.
     pub async fn load(&self) -> Result<Loaded<S>> {
         let mut turn = self.turn().await?;
@@ -142,7 +154,12 @@ impl<S: VersionedState> AsyncStateHandle<S> {
     }
 
     pub(super) async fn turn(&self) -> Result<Turn<'_, S>> {
-        Turn::wait(&self.kept, self.stream.session.settings.retry_for).await
+        let mut turn = Turn::wait(&self.kept, self.stream.session.settings.retry_for).await?;
+        // A clone with another lease may have kept the state.
+        if let Some(folded) = &mut turn.kept.folded {
+            folded.stream.lease.clone_from(&self.stream.lease);
+        }
+        Ok(turn)
     }
 
     /// The state at the end of the stream, which it reads with the caller's credential.

@@ -5,16 +5,18 @@
 
 use std::collections::VecDeque;
 use std::future::poll_fn;
+use std::mem;
 use std::sync::Arc;
 use std::task::Poll;
-use std::{iter, mem};
 
 use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 use tokio::sync::{Semaphore, oneshot};
 
-/// So many acks fit into the 256 KiB that the server accepts.
-const MAX_CALLS_PER_REQUEST: usize = 200;
+/// The server's limit.
+const MAX_BODY_BYTES: usize = 256 << 10;
+/// What a call can take of a body, without the text of an error.
+const BYTES_PER_CALL: usize = MAX_BODY_BYTES / 200;
 /// More than the heartbeats within one lease, so that those without a response delay no other.
 const MAX_OPEN_REQUESTS: usize = 4;
 
@@ -29,9 +31,15 @@ pub(super) struct Combiner<C, R> {
 
 struct Queue<C, R> {
     /// Each has a slot that waits for it, or has given up since the last request began.
-    waiting: VecDeque<(C, oneshot::Sender<R>)>,
+    waiting: VecDeque<Waiting<C, R>>,
     /// Whether a task is about to take the first ones.
     has_task: bool,
+}
+
+struct Waiting<C, R> {
+    call: C,
+    max_bytes: usize,
+    reply: oneshot::Sender<R>,
 }
 
 impl<C: Send + 'static, R: Send + 'static> Combiner<C, R> {
@@ -47,9 +55,11 @@ impl<C: Send + 'static, R: Send + 'static> Combiner<C, R> {
     }
 
     /// `None` if the exchange has no result for it. A request ends with the last of its callers.
-    pub(super) async fn call(self: &Arc<Self>, call: C) -> Option<R> {
+    /// `text_bytes` is what a text of the application adds to the body.
+    pub(super) async fn call(self: &Arc<Self>, call: C, text_bytes: usize) -> Option<R> {
         let (reply, result) = oneshot::channel();
-        self.queue.lock().waiting.push_back((call, reply));
+        let max_bytes = BYTES_PER_CALL + text_bytes;
+        self.queue.lock().waiting.push_back(Waiting { call, max_bytes, reply });
         let_other_slots_run().await;
         self.spawn_if_needed();
         result.await.ok()
@@ -85,13 +95,22 @@ impl<C: Send + 'static, R: Send + 'static> Combiner<C, R> {
     fn take(&self) -> (Vec<C>, Vec<oneshot::Sender<R>>) {
         let mut queue = self.queue.lock();
         queue.has_task = false;
-        let waiting = iter::from_fn(|| queue.waiting.pop_front());
-        waiting.filter(|(_, reply)| !reply.is_closed()).take(MAX_CALLS_PER_REQUEST).unzip()
+        let (mut calls, mut replies, mut room) = (Vec::new(), Vec::new(), MAX_BODY_BYTES);
+        while queue.waiting.front().is_some_and(|next| next.max_bytes <= room)
+            && let Some(Waiting { call, max_bytes, reply }) = queue.waiting.pop_front()
+        {
+            if !reply.is_closed() {
+                room -= max_bytes;
+                calls.push(call);
+                replies.push(reply);
+            }
+        }
+        (calls, replies)
     }
 }
 
 /// Tokio's `yield_now` would never end if a blocking client is called inside a task.
-async fn let_other_slots_run() {
+pub(super) async fn let_other_slots_run() {
     let mut has_yielded = false;
     let yield_once = poll_fn(|context| {
         if mem::replace(&mut has_yielded, true) {

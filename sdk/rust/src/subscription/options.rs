@@ -19,20 +19,28 @@ const SIGNAL_DELAY: Duration = Duration::from_millis(20);
 /// How [`work_with`](super::AsyncSubscription::work_with) and
 /// [`process_with`](super::AsyncSubscription::process_with) run their handler.
 pub struct WorkOptions {
-    concurrency: usize,
+    limits: Limits,
     stop: BoxFuture<'static, ()>,
+}
+
+/// How much a worker passes to its handlers.
+#[derive(Clone, Copy)]
+pub(super) struct Limits {
+    pub(super) concurrency: usize,
+    pub(super) max_batch: usize,
 }
 
 impl Default for WorkOptions {
     fn default() -> Self {
-        Self { concurrency: 1, stop: Box::pin(pending()) }
+        Self { limits: Limits { concurrency: 1, max_batch: 100 }, stop: Box::pin(pending()) }
     }
 }
 
 impl fmt::Debug for WorkOptions {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("WorkOptions")
-            .field("concurrency", &self.concurrency)
+            .field("concurrency", &self.limits.concurrency)
+            .field("max_batch", &self.limits.max_batch)
             .finish_non_exhaustive()
     }
 }
@@ -44,7 +52,13 @@ impl WorkOptions {
     /// workers are only spares.
     #[must_use]
     pub fn concurrency(self, streams: usize) -> Self {
-        Self { concurrency: streams, ..self }
+        Self { limits: Limits { concurrency: streams, ..self.limits }, ..self }
+    }
+
+    /// The most messages that one call of the handler gets. Default: 100.
+    #[must_use]
+    pub fn max_batch(self, messages: usize) -> Self {
+        Self { limits: Limits { max_batch: messages, ..self.limits }, ..self }
     }
 
     /// Stops in order when `stop` completes, such as [`Cancellation::cancelled`].
@@ -60,16 +74,19 @@ impl WorkOptions {
         Self { stop: Box::pin(stop), ..self }
     }
 
-    /// Runs `work` with the concurrency, and with a signal for the stop.
-    pub(super) async fn run<T, F>(self, work: impl FnOnce(usize, Stop) -> F) -> Result<T>
+    /// Runs `work` with the limits, and with a signal for the stop.
+    pub(super) async fn run<T, F>(self, work: impl FnOnce(Limits, Stop) -> F) -> Result<T>
     where
         F: Future<Output = Result<T>>,
     {
-        if self.concurrency == 0 {
-            return Err(HeadwaterError::bad_argument("`concurrency` is a number from 1"));
+        let Limits { concurrency, max_batch } = self.limits;
+        for (name, value) in [("concurrency", concurrency), ("max_batch", max_batch)] {
+            if value == 0 {
+                return Err(HeadwaterError::bad_argument(format!("`{name}` is a number from 1")));
+            }
         }
         let signal = Cancellation::new();
-        let work = Box::pin(work(self.concurrency, Stop(signal.clone())));
+        let work = Box::pin(work(self.limits, Stop(signal.clone())));
         let pass_on_stop = async {
             self.stop.await;
             signal.cancel();

@@ -61,7 +61,7 @@ where
     let (mut turns, mut open_claim) = (FuturesUnordered::new(), FuturesUnordered::new());
     let mut outcome = Ok(());
     loop {
-        let free_slots = processor.concurrency.saturating_sub(turns.len());
+        let free_slots = processor.limits.concurrency.saturating_sub(turns.len());
         let may_claim = outcome.is_ok() && !processor.stop.is_requested();
         if may_claim && free_slots > 0 && open_claim.is_empty() {
             open_claim.push(claim_wakes(pool, worker, free_slots, &processor.stop));

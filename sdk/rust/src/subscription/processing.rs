@@ -2,25 +2,29 @@
 //! subscriptions use it.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::Duration;
 
 use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
 use parking_lot::Mutex;
-use serde_json::{Value, json};
 use tokio::time::Instant;
 
 use super::LinkedStream;
+use super::batches::Batches;
+use super::combiner::let_other_slots_run;
 use super::delays::Delays;
 use super::grant::{Grant, Holding};
-use super::options::Stop;
-use super::pages::Pages;
-use super::report::Report;
+use super::options::{Limits, Stop};
+use super::report::{Ack, Failure};
 use super::reservation::{Reservation, ended};
 use crate::cancellation::{Cancellation, watching};
-use crate::error::{BoxError, GONE_CODES, HeadwaterError, Result};
+use crate::error::{BoxError, GONE_CODES, HeadwaterError, Result, TRIMMED_CODE};
 use crate::lease::Lease;
-use crate::page::Batch;
+use crate::page::{Batch, Gap};
 use crate::warning::warn;
+
+/// After so long, a stream's finished batches are acknowledged, and in a pool its turn ends.
+const TURN_TIME: Duration = Duration::from_secs(1);
 
 /// What the handler of a subscription gets. It can get the same messages again.
 #[derive(Debug, Clone)]
@@ -59,7 +63,7 @@ pub(super) struct Processor<H, R> {
     /// It is locked only to make the future of a delivery. That future always runs to its end.
     handler: Mutex<H>,
     on_error: Mutex<R>,
-    pub(super) concurrency: usize,
+    pub(super) limits: Limits,
     pub(super) stop: Stop,
 }
 
@@ -105,8 +109,8 @@ where
     F: Future<Output = Result<(), BoxError>>,
     R: FnMut(&str, BoxError),
 {
-    pub(super) fn new(handler: H, on_error: R, concurrency: usize, stop: Stop) -> Self {
-        Self { handler: Mutex::new(handler), on_error: Mutex::new(on_error), concurrency, stop }
+    pub(super) fn new(handler: H, on_error: R, limits: Limits, stop: Stop) -> Self {
+        Self { handler: Mutex::new(handler), on_error: Mutex::new(on_error), limits, stop }
     }
 
     /// Returns when no handler runs any more, and the wake has ended.
@@ -122,7 +126,7 @@ where
         let mut waiting = streams.iter();
         let mut running = FuturesUnordered::new();
         loop {
-            while running.len() < self.concurrency
+            while running.len() < self.limits.concurrency
                 && processed.lost.is_none()
                 && !self.stop.is_requested()
                 && let Some(linked) = waiting.next()
@@ -151,67 +155,95 @@ where
         if processed.retry_at.is_some() {
             return processed;
         }
-        let result = self.read(turn, linked, &mut processed.has_more).await;
-        if let Some((delays, key)) = delays.as_ref().filter(|_| processed.has_more) {
-            delays.clear(key);
-        }
-        let error = match result {
-            Ok(()) => return processed,
-            Err(Failed::Request(error)) if turn.reservation.lost().is_cancelled() => {
-                let stream = &linked.stream;
-                warn(format_args!(
-                    "the lease of {stream} was lost, so its batch comes again if it is pending"
-                ));
-                return Processed { lost: Some(error), ..processed };
+        let Turn { reservation, unfinished_streams } = turn;
+        let name = &linked.stream;
+        let delivered = self.deliver(reservation, linked, &mut processed.has_more).await;
+        let mut note = |result| match result {
+            Ok(()) => None,
+            Err(Failed::Request(error)) if reservation.lost().is_cancelled() => {
+                processed.lost = Some(error);
+                None
             }
-            Err(Failed::Request(error)) if error.has_code(&GONE_CODES) => return processed,
-            Err(Failed::Request(error)) => error.into(),
-            Err(Failed::Handler(error)) => error,
+            Err(Failed::Request(error)) if error.has_code(&GONE_CODES) => None,
+            Err(Failed::Request(error)) => Some(error.into()),
+            Err(Failed::Handler(error)) => Some(error),
         };
-        (self.on_error.lock())(&linked.stream, error);
-        let retry_at = delays.map(|(delays, key)| delays.extend(&key));
-        Processed { retry_at, ..processed }
+        let error = note(delivered);
+        // A handler that fails at a stop has not failed for its messages.
+        let is_stall = grant.lease().is_some() && !self.stop.is_requested();
+        let failure = error.as_deref().filter(|_| is_stall).map(|error| Failure::of(error));
+        let mut has_failed = self.report(name, error);
+        let is_done = unfinished_streams.load(Ordering::Relaxed) == 1;
+        let saved = self.stop.limit(reservation.save(name, is_done, failure)).await;
+        processed.has_more |= matches!(saved, Ok(Some(_)));
+        has_failed |= self.report(name, note(saved.map(drop).map_err(Failed::Request)));
+        if processed.lost.is_some() {
+            warn(format_args!(
+                "the lease of {name} was lost, so its batch comes again if it is pending"
+            ));
+        }
+        if let Some((delays, key)) = delays {
+            if processed.has_more {
+                delays.clear(&key);
+            }
+            processed.retry_at = has_failed.then(|| delays.extend(&key));
+        }
+        processed
     }
 
-    /// Ends at the tail that the wake names, so that a busy stream does not delay the others.
-    async fn read(
+    /// Returns whether there is an error.
+    fn report(&self, stream: &str, error: Option<BoxError>) -> bool {
+        error.map(|error| (self.on_error.lock())(stream, error)).is_some()
+    }
+
+    /// Passes a stream's batches to the handler. The caller sends the last ack.
+    async fn deliver(
         &self,
-        Turn { reservation, unfinished_streams }: &Turn,
+        reservation: &Reservation,
         linked: &LinkedStream,
         has_moved: &mut bool,
     ) -> Result<(), Failed> {
-        let mut pages = Pages::new(reservation.grant(), linked);
-        let mut attempt = match reservation.grant().holding {
+        let (grant, name, max_batch) = (reservation.grant(), &linked.stream, self.limits.max_batch);
+        let mut batches = Batches::new(grant, linked, max_batch);
+        let mut attempt = match grant.holding {
             Holding::Subscription(_) => 1,
             Holding::Stream { attempt, .. } => attempt,
         };
+        // A retry begins with one message and saves each batch, so it stops exactly at a bad one.
+        let is_retry = attempt > 1;
+        let (mut size, mut began) = (if is_retry { 1 } else { max_batch }, None);
         loop {
-            let next = reservation.unless_lost(Box::pin(pages.next()));
+            let next = reservation.unless_lost(batches.next(size));
             let Some(Some(batch)) = self.stop.interrupt(next).await.transpose()? else {
                 return Ok(());
             };
-            let ack = ack_of(linked, &batch);
-            let is_last = batch.offset >= linked.tail_offset;
             if self.stop.interrupt(reservation.check()).await.transpose()?.is_none() {
                 return Ok(());
             }
-            let delivery = Delivery {
-                stream: linked.stream.clone(),
-                batch,
-                lease: reservation.grant().lease().cloned(),
-                attempt,
-                cancellation: reservation.lost().clone(),
-            };
+            let due = *began.get_or_insert_with(Instant::now) + TURN_TIME;
+            self.report(name, batch.gap.as_ref().map(|gap| loss(name, gap).into()));
+            let ack = Ack::after(&batch, linked);
+            let (lease, cancellation) = (grant.lease().cloned(), reservation.lost().clone());
+            let delivery = Delivery { stream: name.clone(), batch, lease, attempt, cancellation };
             if !self.handle(reservation, delivery).await? {
                 return Ok(());
             }
-            let is_done = is_last && unfinished_streams.load(Ordering::Relaxed) == 1;
-            let report = if is_done { Report::Done(Some(ack)) } else { Report::Ack(ack) };
-            let is_skipped = !self.stop.limit(reservation.send(report)).await?.skipped.is_empty();
-            (*has_moved, attempt) = (true, 1);
-            if is_last || is_skipped {
+            reservation.note_finished(ack);
+            let is_due = size == max_batch && Instant::now() >= due;
+            if batches.is_at_end() || (is_due && grant.lease().is_some()) {
                 return Ok(());
             }
+            if is_due || is_retry {
+                let saved = self.stop.limit(reservation.save(name, false, None)).await?;
+                (*has_moved, attempt) = (true, 1);
+                if saved.is_some_and(|saved| !saved.skipped.is_empty()) {
+                    return Ok(());
+                }
+            }
+            began = began.filter(|_| !is_due);
+            size = size.saturating_mul(2).min(max_batch);
+            // Without it, a handler that never waits would keep the worker from seeing a stop.
+            let_other_slots_run().await;
         }
     }
 
@@ -235,10 +267,9 @@ where
     }
 }
 
-fn ack_of(linked: &LinkedStream, batch: &Batch) -> Value {
-    let mut ack = json!({ "stream": linked.stream, "offset": batch.offset });
-    if let (None, Some(read)) = (&linked.incarnation, &batch.incarnation) {
-        ack["incarnation"] = read.as_str().into();
-    }
-    ack
+fn loss(stream: &str, Gap { from_offset, to_offset }: &Gap) -> HeadwaterError {
+    let range = format!("from {from_offset} to {to_offset}");
+    let detail =
+        format!("the messages of {stream} {range} were discarded before they were processed");
+    HeadwaterError::refused(410, TRIMMED_CODE, detail)
 }

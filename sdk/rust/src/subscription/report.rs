@@ -1,22 +1,47 @@
 //! What a worker tells the server about a wake, and the server's response.
 
-use serde::Deserialize;
+use std::error::Error;
+use std::iter;
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
+
+use super::{LinkedStream, RetryAfter};
+use crate::page::Batch;
+
+/// These two are the server's limits.
+const MAX_ERROR_BYTES: usize = 512;
+const MAX_DELAY: Duration = Duration::from_hours(1);
 
 pub(super) enum Report {
     /// Only extends the lease.
     Heartbeat,
     /// Moves a cursor.
-    Ack(Value),
-    /// Ends the wake, with its last ack if that has not been sent.
-    Done(Option<Value>),
+    Ack(Ack),
+    /// Ends the wake, with the acks that have not been sent.
+    Done(Vec<Ack>, Option<Failure>),
     /// Ends the wake, and counts as no failure of its streams.
     Release,
 }
 
+#[derive(Clone, Serialize)]
+pub(super) struct Ack {
+    pub(super) stream: String,
+    offset: String,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    incarnation: Option<String>,
+}
+
+/// Why the turn of a pool's stream has failed.
+pub(super) struct Failure {
+    error: String,
+    delay: Option<Duration>,
+}
+
 impl Report {
     pub(super) fn ends_wake(&self) -> bool {
-        matches!(self, Self::Done(_) | Self::Release)
+        matches!(self, Self::Done(..) | Self::Release)
     }
 
     /// A JSON object, without the members that name the wake.
@@ -24,9 +49,36 @@ impl Report {
         match self {
             Self::Heartbeat => json!({ "acks": [], "done": false }),
             Self::Ack(ack) => json!({ "acks": [ack], "done": false }),
-            Self::Done(ack) => json!({ "acks": ack.as_slice(), "done": true }),
+            Self::Done(acks, None) => json!({ "acks": acks, "done": true }),
+            Self::Done(acks, Some(Failure { error, delay })) => {
+                let delay_ms = delay.map(|delay| delay.min(MAX_DELAY).as_micros().div_ceil(1000));
+                json!({ "acks": acks, "done": true, "error": error, "retry_after_ms": delay_ms })
+            }
             Self::Release => json!({}),
         }
+    }
+}
+
+impl Ack {
+    pub(super) fn after(batch: &Batch, linked: &LinkedStream) -> Self {
+        // The server knows the incarnation if the wake names it.
+        let incarnation = batch.incarnation.as_ref().filter(|_| linked.incarnation.is_none());
+        let (stream, offset) = (linked.stream.clone(), batch.offset.clone());
+        Self { stream, offset, incarnation: incarnation.cloned() }
+    }
+}
+
+impl Failure {
+    /// The server takes an empty text for no failure.
+    pub(super) fn new(text: &str) -> Self {
+        let text = if text.is_empty() { "an error without a message" } else { text };
+        Self { error: text[..text.floor_char_boundary(MAX_ERROR_BYTES)].to_owned(), delay: None }
+    }
+
+    pub(super) fn of(error: &(dyn Error + 'static)) -> Self {
+        let mut causes = iter::successors(Some(error), |error| (*error).source());
+        let delay = causes.find_map(|cause| cause.downcast_ref()).map(|RetryAfter(delay)| *delay);
+        Self { delay, ..Self::new(&error.to_string()) }
     }
 }
 

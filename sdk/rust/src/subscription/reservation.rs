@@ -2,8 +2,8 @@
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
-use std::thread;
 use std::time::Duration;
+use std::{mem, thread};
 
 use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
@@ -12,7 +12,7 @@ use tokio::runtime::Handle;
 use tokio::time::{Instant, sleep, sleep_until, timeout, timeout_at};
 
 use super::grant::{Grant, Holding};
-use super::report::{Acknowledged, Report};
+use super::report::{Ack, Acknowledged, Failure, Report};
 use crate::cancellation::{CancelOnDrop, Cancellation};
 use crate::error::{HeadwaterError, Result};
 use crate::lease::ENDED_CODE;
@@ -21,9 +21,11 @@ use crate::lease::ENDED_CODE;
 const MIN_LEASE: Duration = Duration::from_secs(1);
 const HEARTBEATS_PER_LEASE: u32 = 3;
 
-/// A task sends its heartbeats, even while a blocking handler runs. Dropping a claim releases it.
+/// A task sends its heartbeats, even while a blocking handler runs. Dropping it ends the wake.
 pub(super) struct Reservation {
     state: Arc<State>,
+    /// For each stream, the ack of the finished batches that the server has not confirmed.
+    unsaved: Mutex<Vec<Ack>>,
     runtime: Handle,
     _heartbeats: CancelOnDrop,
 }
@@ -53,7 +55,12 @@ impl Reservation {
             grant,
         });
         let heartbeats = CancelOnDrop::spawn(state.clone().keep_alive());
-        Self { state, runtime: Handle::current(), _heartbeats: heartbeats }
+        Self {
+            state,
+            unsaved: Mutex::default(),
+            runtime: Handle::current(),
+            _heartbeats: heartbeats,
+        }
     }
 
     pub(super) fn grant(&self) -> &Grant {
@@ -76,8 +83,35 @@ impl Reservation {
         }
     }
 
-    pub(super) async fn send(&self, report: Report) -> Result<Acknowledged> {
+    async fn send(&self, report: Report) -> Result<Acknowledged> {
         self.unless_lost(self.state.send(report)).await
+    }
+
+    /// Keeps the ack of a finished batch for the next [`Self::save`] of its stream.
+    pub(super) fn note_finished(&self, ack: Ack) {
+        let mut unsaved = self.unsaved.lock();
+        unsaved.retain(|earlier| earlier.stream != ack.stream);
+        unsaved.push(ack);
+    }
+
+    /// Acknowledges the finished batches of a stream. `None` if there is nothing to report.
+    ///
+    /// `is_done` also ends the wake, and only then does the server learn of a `failure`.
+    pub(super) async fn save(
+        &self,
+        stream: &str,
+        is_done: bool,
+        failure: Option<Failure>,
+    ) -> Result<Option<Acknowledged>> {
+        let ack = self.unsaved.lock().iter().find(|ack| ack.stream == stream).cloned();
+        let report = match ack {
+            None if failure.is_none() => return Ok(None),
+            Some(ack) if !is_done => Report::Ack(ack),
+            ack => Report::Done(ack.into_iter().collect(), failure),
+        };
+        let result = self.send(report).await;
+        self.unsaved.lock().retain(|ack| ack.stream != stream);
+        result.map(Some)
     }
 
     /// Fails if the lease is lost. Asks the server if the lease may have run out.
@@ -95,7 +129,7 @@ impl Reservation {
         let state = &self.state;
         if state.next_wake.get().is_none() && !state.lost.is_cancelled() {
             let releases = is_interrupted && state.grant.lease().is_some();
-            let report = if releases { Report::Release } else { Report::Done(None) };
+            let report = if releases { Report::Release } else { Report::Done(Vec::new(), None) };
             if let Err(error) = self.send(report).await
                 && !state.lost.is_cancelled()
             {
@@ -112,14 +146,19 @@ impl Reservation {
 impl Drop for Reservation {
     fn drop(&mut self) {
         let state = self.state.clone();
+        let is_held = !state.lost.is_cancelled() && state.next_wake.get().is_none();
+        let acks = if is_held { mem::take(self.unsaved.get_mut()) } else { Vec::new() };
         // A blocking handler outlives the worker's future.
         state.lost.cancel();
-        if state.needs_release() {
-            // As a failure, it delays a message that would at once crash the next worker too.
-            let has_crashed = thread::panicking() && state.grant.lease().is_some();
-            let report = if has_crashed { Report::Done(None) } else { Report::Release };
-            self.runtime.spawn(async move { state.abandon(report).await });
+        if acks.is_empty() && !state.needs_release() {
+            return;
         }
+        // As a failure, it delays a message that would at once crash the next worker too.
+        let has_crashed = thread::panicking() && state.grant.lease().is_some();
+        let failure = has_crashed.then(|| Failure::new("the worker has panicked"));
+        let has_result = has_crashed || !acks.is_empty();
+        let report = if has_result { Report::Done(acks, failure) } else { Report::Release };
+        self.runtime.spawn(async move { state.abandon(report).await });
     }
 }
 

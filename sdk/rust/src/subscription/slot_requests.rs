@@ -66,19 +66,20 @@ impl SlotRequests {
 
     /// The first page after the cursor. With `None`, the stream's own request gets it or the error.
     pub(super) async fn read(&self, linked: &LinkedStream) -> Option<Batch> {
-        self.reads.call(linked.clone()).await.flatten()
+        self.reads.call(linked.clone(), 0).await.flatten()
     }
 
     /// Retries without a limit.
     pub(super) async fn send(&self, lease: &Lease, report: Report) -> Result<Acknowledged> {
         let reports = match report {
             Report::Heartbeat => &self.heartbeats,
-            Report::Ack(_) | Report::Done(_) => &self.acks,
+            Report::Ack(_) | Report::Done(..) => &self.acks,
             Report::Release => &self.releases,
         };
         let mut wake = report.into_body();
         wake["lease"] = lease.as_str().into();
-        reports.call(wake).await.unwrap_or_else(|| Err(broken_off()))
+        let text_bytes = wake.get("error").map_or(0, |error| error.to_string().len());
+        reports.call(wake, text_bytes).await.unwrap_or_else(|| Err(broken_off()))
     }
 }
 

@@ -124,8 +124,8 @@ impl AsyncSubscription {
         };
         let grant =
             Grant { subscription, claimed_for: None, holding: Holding::Subscription(token) };
-        let process = |concurrency, stop| async move {
-            let processor = Processor::new(handler, on_error, concurrency, stop);
+        let process = |limits, stop| async move {
+            let processor = Processor::new(handler, on_error, limits, stop);
             processor.process(grant, wake.streams.clone()).await
         };
         options.run(process).await?.lost.map_or(Ok(()), Err)

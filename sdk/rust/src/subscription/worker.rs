@@ -10,8 +10,12 @@ impl AsyncSubscription {
     /// Calls `handler` for each batch of each pending stream, and acknowledges it afterwards.
     ///
     /// `on_error` gets a stream's name and the error of its handler or its read. These messages
-    /// come again after a delay of 1 to 60 seconds, and other streams go on. The worker runs until
-    /// it is dropped, or the server refuses a claim. `worker` is a name for people.
+    /// come again after a delay of up to 60 seconds, and other streams go on. A pool then begins
+    /// with a batch of one message, and doubles the size. `on_error` also gets `OFFSET_TRIMMED` for
+    /// each gap, after which the stream continues.
+    ///
+    /// The worker runs until it is dropped, or the server refuses a claim. `worker` is a name for
+    /// people.
     ///
     /// A drop cuts the running handlers off. [`Self::work_with`] can stop in order. A handler is
     /// also dropped, and its batch not acknowledged, if the server has ended its lease, or if no
@@ -78,8 +82,8 @@ impl AsyncSubscription {
     where
         F: Future<Output = Result<(), BoxError>>,
     {
-        let work = |concurrency, stop| async move {
-            let processor = Processor::new(handler, on_error, concurrency, stop);
+        let work = |limits, stop| async move {
+            let processor = Processor::new(handler, on_error, limits, stop);
             let info = self.info_request().patience(Patience::Unlimited);
             let Some(info) = processor.stop.interrupt(info.json()).await else { return Ok(()) };
             match info? {

@@ -200,7 +200,8 @@ fn state_handle(
     if call.create {
         handle = handle.create_on_update(call.create_options());
     }
-    Ok(call.kept(&HANDLES, path, handle))
+    let kept = call.kept(&HANDLES, path, handle);
+    call.lease().map_or_else(|| Ok(kept.clone()), |lease| kept.with_lease(&lease))
 }
 
 async fn handle(call: &Call, fails: &AtomicBool, delivery: Delivery) -> Result<(), BoxError> {
@@ -208,6 +209,7 @@ async fn handle(call: &Call, fails: &AtomicBool, delivery: Delivery) -> Result<(
         return Err("the first call fails".into());
     }
     call.send_delivery(&delivery);
+    call.check_delivery(&delivery)?;
     if let Some(url) = call.handler_url(&delivery) {
         spawn_blocking(move || fetch(&url)).await??;
     }

@@ -48,6 +48,7 @@ pub(crate) fn run(client: &Headwater, call: &Call, cancellation: &Cancellation) 
             return Err("the first call fails".into());
         }
         call.send_delivery(&delivery);
+        call.check_delivery(&delivery)?;
         call.handler_url(&delivery).as_deref().map(fetch).transpose()?;
         pause();
         Ok(())
@@ -135,7 +136,7 @@ pub(crate) fn run(client: &Headwater, call: &Call, cancellation: &Cancellation) 
             .into(),
         "drain_answers" => client.bucket(&call.bucket)?.drain_answers(call.limit())?.into(),
         "subscribe" => subscription()?.create(&call.config())?.into(),
-        "work" if call.concurrency.is_none() => {
+        "work" if call.concurrency.or(call.max_batch).is_none() => {
             subscription()?.work("driver", handler, on_error)?.into()
         }
         "work" => {
@@ -157,7 +158,8 @@ fn state_handle(client: &Headwater, call: &Call, path: &str) -> Result<StateHand
     if call.create {
         handle = handle.create_on_update(call.create_options());
     }
-    Ok(call.kept(&HANDLES, path, handle))
+    let kept = call.kept(&HANDLES, path, handle);
+    call.lease().map_or_else(|| Ok(kept.clone()), |lease| kept.with_lease(&lease))
 }
 
 /// The operations that are one call of the package.

@@ -9,8 +9,8 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use headwater_client::{
     AppendOptions, Batch, BoxError, BucketFollowOptions, BucketItem, Changes, CreateOptions,
-    Delivery, HeadwaterError, KeyOptions, Message, ReadOptions, Result, Share, Start, State,
-    SubscriptionConfig, Updated, VersionedState, Wake, WorkOptions,
+    Delivery, HeadwaterError, KeyOptions, Lease, Message, ReadOptions, Result, RetryAfter, Share,
+    Start, State, SubscriptionConfig, Updated, VersionedState, Wake, WorkOptions,
 };
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
@@ -59,7 +59,14 @@ pub(crate) struct Call {
     pub(crate) load_url: String,
     pub(crate) calls: Vec<Call>,
     pub(crate) close: bool,
+    pub(crate) max_batch: Option<usize>,
     handler_url: Option<String>,
+    fail_at: Option<Value>,
+    error: String,
+    retry_after_ms: Option<u64>,
+    lease: Option<String>,
+    pool: bool,
+    start: Option<String>,
     events: Vec<Vec<Value>>,
     limit: Option<usize>,
     report_errors: bool,
@@ -140,9 +147,11 @@ impl Call {
     pub(crate) fn config(&self) -> SubscriptionConfig {
         let config = match &self.webhook_url {
             Some(url) => SubscriptionConfig::webhook(url),
+            None if self.pool => SubscriptionConfig::pool(),
             None => SubscriptionConfig::pull(&self.wake_stream),
         };
         let config = config.pattern(&self.pattern);
+        let config = self.start.as_deref().into_iter().fold(config, SubscriptionConfig::start);
         self.lease_ms.map(Duration::from_millis).into_iter().fold(config, SubscriptionConfig::lease)
     }
 
@@ -211,7 +220,22 @@ impl Call {
     }
 
     pub(crate) fn work_options(&self) -> WorkOptions {
-        WorkOptions::default().concurrency(self.concurrency.unwrap_or(1))
+        let options = WorkOptions::default().concurrency(self.concurrency.unwrap_or(1));
+        self.max_batch.into_iter().fold(options, WorkOptions::max_batch)
+    }
+
+    pub(crate) fn lease(&self) -> Option<Lease> {
+        self.lease.as_deref().map(Lease::from)
+    }
+
+    /// Fails if the batch has the message `fail_at`.
+    pub(crate) fn check_delivery(&self, delivery: &Delivery) -> Result<(), BoxError> {
+        let has = |bad: &Value| delivery.batch.messages.contains(&bad.clone().into());
+        match self.retry_after_ms {
+            _ if !self.fail_at.as_ref().is_some_and(has) => Ok(()),
+            Some(delay) => Err(RetryAfter(Duration::from_millis(delay)).into()),
+            None => Err(self.error.clone().into()),
+        }
     }
 
     /// What the handler of a subscription has to fetch.
