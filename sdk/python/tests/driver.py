@@ -25,6 +25,7 @@ from headwater_client import (
     Cancelled,
     Headwater,
     HeadwaterError,
+    RetryAfter,
     StateDefinition,
     drain_answers,
     finish_interrupted,
@@ -226,7 +227,9 @@ class Operation:
             reply(id=self.id, item=state)
             return self.messages
 
-        return (await result(self.handle_of(self.path).update(decide, key=self.key))).state
+        handle = self.handle_of(self.path)
+        handle = handle.with_lease(self.lease) if self.lease else handle
+        return (await result(handle.update(decide, key=self.key))).state
 
     async def do_state_update_all(self):
         def decide(states):
@@ -321,7 +324,7 @@ class Operation:
         await result(drain_answers(bucket, timeout=self.limit_ms / 1000))
 
     async def do_subscribe(self):
-        names = ["pattern", "wake_stream", "webhook_url", "lease_ms"]
+        names = ["pattern", "pool", "start", "wake_stream", "webhook_url", "lease_ms"]
         await result(self.subscribed.create(**{name: self.request.get(name) for name in names}))
 
     async def do_unsubscribe(self):
@@ -352,7 +355,10 @@ class Operation:
         async def handle(stream_id, batch):
             if failures:
                 raise failures.pop()
-            reply(id=self.id, item={"stream": stream_id, "messages": batch.messages})
+            reply(id=self.id, item={"stream": stream_id, "messages": self.outgoing(batch.messages)})
+            if self.fail_at is not None and self.fail_at in batch.messages:
+                delay_ms = self.retry_after_ms
+                raise RetryAfter(delay_ms / 1000) if delay_ms else ValueError(self.error)
             await self.pause()
             if self.handler_url:
                 await result(self.fetch(f"{self.handler_url}/{stream_id}"))
@@ -361,8 +367,8 @@ class Operation:
             if self.report_errors:
                 reply(id=self.id, item={"error": str(error)})
 
-        concurrency = self.request.get("concurrency", 1)
-        return {"handler": self.handler(handle), "on_error": report, "concurrency": concurrency}
+        limits = {it: self.request[it] for it in ("concurrency", "max_batch") if it in self.request}
+        return {"handler": self.handler(handle), "on_error": report, **limits}
 
     async def do_verify_webhook(self):
         wake = await result(self.headwater.verify_webhook(self.body, self.signature))

@@ -34,6 +34,7 @@ from ._results import (
 )
 from ._state.definition import Loaded, StateDefinition, Updated, UpdatedAll
 from ._stream import AsyncStream
+from ._subscriptions.failure import RetryAfter
 from ._subscriptions.subscription import AsyncSubscription
 from ._write.create import CreateOptions
 from ._write.writer import AsyncWriter
@@ -86,6 +87,7 @@ __all__ = [
     "Link",
     "Loaded",
     "Response",
+    "RetryAfter",
     "RunEnd",
     "RunEvent",
     "Share",

@@ -138,14 +138,19 @@ def decode(frames: list[bytes], is_json: bool) -> list[Any]:
     return messages
 
 
-def frames_as_array(body: bytes) -> bytearray:
-    """Turns frames of JSON into one array, with no object for each frame."""
+def frames_as_array(body: bytes, starts: list[int] | None = None) -> bytearray:
+    """Turns frames of JSON into one array, with no object for each frame.
+
+    Each frame keeps its position, which is added to `starts`.
+    """
     text, start, size = bytearray(body), 0, len(body)
     read, write = _length.unpack_from, _length.pack_into
     with suppress(struct.error):
         while start < size:
             (length,) = read(text, start)
             write(text, start, _SEPARATOR)
+            if starts is not None:
+                starts.append(start)
             start += LENGTH_BYTES + length
     if start != size:
         raise incomplete("it ends inside a message")

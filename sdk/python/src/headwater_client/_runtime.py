@@ -48,6 +48,10 @@ class HandlerStop:
     def request(self) -> None:
         """Any thread can call it."""
 
+    def is_requested(self) -> bool:
+        """Inside `watch`, whether a handler has to stop, or the worker is about to."""
+        return False
+
     def watch(self) -> AbstractContextManager[Callable[[], bool]]:
         """Surrounds a handler, and yields a function that tells whether it has seen a stop."""
         return nullcontext(bool)

@@ -83,6 +83,9 @@ class BlockingHandlerStop(HandlerStop):
     def request(self) -> None:
         self._own.cancel()
 
+    def is_requested(self) -> bool:
+        return any(each._is_cancelled for each in active.get())
+
     @contextmanager
     def watch(self) -> Iterator[Callable[[], bool]]:
         outer = {each: each._other_reads for each in active.get()}

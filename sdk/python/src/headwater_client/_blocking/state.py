@@ -3,7 +3,7 @@
 from collections.abc import Callable, Generator, Iterator, Sequence
 from contextlib import contextmanager
 from contextvars import ContextVar
-from typing import Generic
+from typing import Any, Generic
 
 from .._state.definition import Loaded, State, Updated
 from .._state.handle import AsyncStateHandle
@@ -15,12 +15,13 @@ _updating: ContextVar[tuple[object, ...]] = ContextVar("updating", default=())
 
 
 @contextmanager
-def updating(handles: Sequence[object]) -> Iterator[None]:
+def updating(handles: Sequence["StateHandle[Any]"]) -> Iterator[None]:
     """Refuses an update that would wait for the one whose `decide` has called it."""
     outer = _updating.get()
-    if any(handle in outer for handle in handles):
+    owners = [handle._handle._owner for handle in handles]
+    if any(owner in outer for owner in owners):
         raise nested_update()
-    token = _updating.set((*outer, *handles))
+    token = _updating.set((*outer, *owners))
     try:
         yield
     finally:
@@ -36,6 +37,19 @@ class StateHandle(Generic[State]):
     def __init__(self, handle: AsyncStateHandle[State]) -> None:
         """@private"""
         self._handle = handle
+
+    def with_lease(self, lease: str | None) -> "StateHandle[State]":
+        """A handle whose updates raise `FENCED` once the lease has ended.
+
+        Both handles share the remembered state, so a worker does not load it again at each turn.
+
+        Args:
+            lease: The `lease` of the batch that a pool's handler has got.
+
+        Raises:
+            TypeError: The lease is missing, as in a batch of another type of subscription.
+        """
+        return StateHandle(self._handle.with_lease(lease))
 
     def load(self) -> Loaded[State]:
         """Returns the current state. A handle that remembers a state reads only the later events.

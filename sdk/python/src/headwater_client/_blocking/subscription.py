@@ -1,10 +1,10 @@
 """The blocking operations on a subscription."""
 
 from collections.abc import Mapping, Sequence
-from typing import NoReturn
+from typing import Literal, NoReturn
 
 from .._results import SubscriptionInfo, Wake
-from .._subscriptions.common import ErrorHandler, Handler
+from .._subscriptions.common import DEFAULT_MAX_BATCH, ErrorHandler, Handler
 from .._subscriptions.subscription import AsyncSubscription
 from .calls import run
 
@@ -29,9 +29,11 @@ class Subscription:
         webhook_url: str | None = None,
         lease_ms: int | None = None,
         description: str | None = None,
+        start: Literal["now"] | None = None,
     ) -> None:
         """Creates the subscription, unless it exists with this configuration.
 
+        A pool compares only the arguments that this call names.
         It needs a `pattern` or `streams`, and one of `pool`, `wake_stream` and `webhook_url`.
 
         ```python
@@ -48,6 +50,8 @@ class Subscription:
             webhook_url: Where the server sends its wakes instead.
             lease_ms: After this time without a sign of life from a worker, another can take over.
             description: A text that `info` shows.
+            start: With `"now"`, a new pool leaves out the messages that its streams already have.
+                If the pool exists, it has no effect.
         """
         run(
             self._subscription.create(
@@ -58,6 +62,7 @@ class Subscription:
                 webhook_url=webhook_url,
                 lease_ms=lease_ms,
                 description=description,
+                start=start,
             )
         )
 
@@ -96,6 +101,7 @@ class Subscription:
         on_error: ErrorHandler | None = None,
         name: str | None = None,
         concurrency: int = 1,
+        max_batch: int = DEFAULT_MAX_BATCH,
     ) -> NoReturn:
         """Calls a handler for new messages, at least once, until the call is cancelled.
 
@@ -109,17 +115,21 @@ class Subscription:
 
         Args:
             handler: Gets the id of a stream and a batch, which is acknowledged when it returns. If
-                it raises, the batch comes again after a delay that grows from about 1 to 60
-                seconds. With asyncio, it can be `async`. The batch also comes again if the handler
-                has seen that it is cancelled.
+                it raises, the messages come again after a delay that grows to about 60 seconds, or
+                after that of `RetryAfter`. A pool then begins with a batch of one message, and
+                doubles the size. The batch also comes again if the handler has seen that it is
+                cancelled. With asyncio, it can be `async`. Each call has its own copy of the
+                context variables.
             on_error: Gets the id of the stream and the error, which is otherwise logged. A lost
-                lease is the error `FENCED`. Its own exception ends the loop.
+                lease is the error `FENCED`, and a gap `OFFSET_TRIMMED`. Its own exception ends the
+                loop.
             name: Is shown as the `holder` of the subscription, or of a pool's streams.
             concurrency: How many streams are processed side by side, each in its own order. Above
                 1, the blocking client calls the handler in other threads.
+            max_batch: The most messages that one call of the handler gets.
         """
         work = self._subscription.work(
-            handler, on_error=on_error, name=name, concurrency=concurrency
+            handler, on_error=on_error, name=name, concurrency=concurrency, max_batch=max_batch
         )
         run(work)
 
@@ -130,6 +140,7 @@ class Subscription:
         *,
         on_error: ErrorHandler | None = None,
         concurrency: int = 1,
+        max_batch: int = DEFAULT_MAX_BATCH,
     ) -> None:
         """Passes the new messages of a webhook's wake to a handler, and ends the wake.
 
@@ -140,9 +151,14 @@ class Subscription:
             handler: As in `work`.
             on_error: As in `work`.
             concurrency: As in `work`.
+            max_batch: As in `work`.
 
         Raises:
             TypeError: The wake belongs to another subscription. The server signs the wakes of all
                 buckets, so a valid signature does not show that a wake is meant for you.
         """
-        run(self._subscription.process(wake, handler, on_error=on_error, concurrency=concurrency))
+        run(
+            self._subscription.process(
+                wake, handler, on_error=on_error, concurrency=concurrency, max_batch=max_batch
+            )
+        )

@@ -3,12 +3,14 @@
 import time
 from collections.abc import AsyncGenerator
 from contextlib import AsyncExitStack, closing
+from copy import copy
 from functools import partial
 from typing import Any, Generic
 
 from .._endpoint import Endpoint
 from .._errors import HeadwaterError, ignoring, log
 from .._http.retries import Retries, is_temporary
+from .._leases import checked_lease
 from .command import Command, Decision
 from .decisions import Decide, decided_events
 from .definition import Loaded, State, StateDefinition, Updated
@@ -35,6 +37,23 @@ class AsyncStateHandle(Generic[State]):
         self._options = options
         self._has_reported_foreign = False
         self._kept: Kept[State] | None = None
+        self._original: AsyncStateHandle[State] | None = None
+
+    def with_lease(self, lease: str | None) -> "AsyncStateHandle[State]":
+        """A handle whose updates raise `FENCED` once the lease has ended.
+
+        `StateHandle.with_lease` describes the arguments and errors.
+        """
+        address = self._endpoint.address._replace(lease=checked_lease(lease))
+        leased = copy(self)
+        leased._endpoint = self._endpoint._replace(address=address)
+        leased._original, leased._kept = self._owner, None
+        return leased
+
+    @property
+    def _owner(self) -> "AsyncStateHandle[State]":
+        """The handle that remembers the state, and publishes its snapshots."""
+        return self._original or self
 
     async def load(self) -> Loaded[State]:
         """Returns the current state. A handle that remembers a state reads only the later events.
@@ -103,7 +122,7 @@ class AsyncStateHandle(Generic[State]):
 
     def _participant(self, retries: Retries) -> Participant[State]:
         new_loader = partial(self._loader, retries=retries)
-        return Participant(self._endpoint, self._kept, new_loader, self._options)
+        return Participant(self._endpoint, self._owner._kept, new_loader, self._options)
 
     async def _loaded_after(self, participant: Participant[State]) -> Loaded[State]:
         loader = participant.loader
@@ -112,10 +131,11 @@ class AsyncStateHandle(Generic[State]):
         return await self._result(loader.keep())
 
     def _loader(self, kept: Kept[State] | None, retries: Retries) -> Loader[State]:
-        return Loader(self._endpoint, self._reducer, kept, retries, self._remember)
+        owner = self._owner
+        return Loader(owner._endpoint, self._reducer, kept, retries, owner._remember)
 
     async def _catch_up(self, retries: Retries) -> Loader[State]:
-        loader = self._loader(self._kept, retries)
+        loader = self._loader(self._owner._kept, retries)
         try:
             await loader.catch_up()
         except HeadwaterError as error:
@@ -146,7 +166,7 @@ class AsyncStateHandle(Generic[State]):
                 )
             except Exception as error:
                 await self._report(error)
-            await self._report_foreign_snapshot(kept)
+            await self._owner._report_foreign_snapshot(kept)
         state = await self._session.runtime.call(kept.folded.for_application)
         return Loaded(state, kept.offset, kept.incarnation)
 
@@ -175,7 +195,7 @@ async def run_command(
     turns = handles[0]._session.part(Turns)
     async with AsyncExitStack() as taken:
         # All commands take their turns in one order, so that none waits in a circle.
-        ordered = sorted(handles, key=id)
+        ordered = sorted((handle._owner for handle in handles), key=id)
         outages = [await taken.enter_async_context(turns.take(handle)) for handle in ordered]
         retries = min(outage.retries_for(called_at) for outage in outages)
         participants = [handle._participant(retries) for handle in handles]

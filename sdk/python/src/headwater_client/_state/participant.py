@@ -71,14 +71,14 @@ class Participant(Generic[State]):
 
     async def create(self) -> bool:
         """Creates a missing stream, and returns whether another writer has come first."""
-        await create_if_missing(self.loader.endpoint, self._creation or {}, self.loader.retries)
+        await create_if_missing(self._for_writes(), self._creation or {}, self.loader.retries)
         # The bucket may have given the stream a rule.
         await self._read_to_tail()
         return self.loader.offset != BEGINNING or self.loader.has_snapshot
 
     async def propose(self, events: list[object]) -> Proposal:
         """The events are folded first: one that `fold` refuses would stop every reader."""
-        append = self.loader.endpoint.new_append(events)
+        append = self._for_writes().new_append(events)
         append.expect_offset = self.loader.offset
         next_state = await self.loader.after_new(self.events_in(append))
         append.attrs = await self.loader.summary_of(next_state)
@@ -107,6 +107,10 @@ class Participant(Generic[State]):
     def events_in(self, append: Append) -> list[Any]:
         """New objects, as a reader gets them."""
         return decode(append.messages, self._is_json)
+
+    def _for_writes(self) -> Endpoint:
+        """The loader's stream, with the lease of the handle."""
+        return self.loader.endpoint._replace(address=self._endpoint.address)
 
     def _position(self) -> tuple[str, str | None]:
         return self.loader.offset, self.loader.endpoint.incarnation

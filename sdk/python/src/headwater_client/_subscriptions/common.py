@@ -1,5 +1,6 @@
 """The paths and values that all modules of subscriptions use."""
 
+import asyncio
 import inspect
 from collections.abc import Callable
 from typing import Any
@@ -13,20 +14,30 @@ from .._stream import AsyncStream
 Handler = Callable[[str, Batch], object]
 ErrorHandler = Callable[[str, Exception], object]
 
+DEFAULT_MAX_BATCH = 100
 NO_GENERATOR = "the handler must not be a generator, because its body would never run"
 
 
 class Processing:
     """What the application wants done with the streams of a wake."""
 
-    def __init__(self, handler: Handler, on_error: ErrorHandler | None, concurrency: int) -> None:
+    def __init__(
+        self, handler: Handler, on_error: ErrorHandler | None, concurrency: int, max_batch: int
+    ) -> None:
         if type(concurrency) is not int or concurrency < 1:
             raise ValueError("concurrency is a number of streams from 1")
+        if type(max_batch) is not int or max_batch < 1:
+            raise ValueError("max_batch is a number of messages from 1")
         if inspect.isgeneratorfunction(handler) or inspect.isasyncgenfunction(handler):
             raise TypeError(NO_GENERATOR)
         self.handler = handler
         self.on_error = on_error
         self.concurrency = concurrency
+        self.max_batch = max_batch
+        # Tells whether the call is being cancelled. Python 3.10 cannot say that.
+        self.is_cancelling: Callable[[], object] = getattr(
+            asyncio.current_task(), "cancelling", bool
+        )
 
 
 def subscriptions_path(bucket: str | None) -> str:

@@ -3,19 +3,26 @@
 import asyncio
 import inspect
 import math
+import time
 from abc import ABC, abstractmethod
-from collections.abc import Iterator
+from collections.abc import Awaitable, Callable, Iterator
 from contextlib import contextmanager
-from dataclasses import replace
-from typing import Any
+from contextvars import copy_context
+from functools import partial
+from typing import Any, TypeGuard
 
-from .._errors import STREAM_ENDED, Cancelled, HeadwaterError, log
-from .._http.retries import LIVE
+from .._errors import Cancelled, HeadwaterError, log
 from .._results import Batch, Cursor, Gap
 from .._session import Session
+from .batches import Batches
 from .common import NO_GENERATOR, Processing, linked_stream
+from .context import in_context
+from .pauses import Pauses
 
 Ack = dict[str, str]
+
+# After so long, a stream's finished batches are acknowledged, and in a pool its turn ends.
+TURN_SECONDS = 1.0
 
 
 class Interrupted(Exception):
@@ -26,11 +33,21 @@ class Delivery(ABC):
     """One wake. `lease_seconds` is infinite while it is unknown."""
 
     def __init__(
-        self, session: Session, bucket: str | None, processing: Processing, lease_seconds: float
+        self,
+        session: Session,
+        bucket: str | None,
+        processing: Processing,
+        pauses: Pauses,
+        lease_seconds: float,
     ) -> None:
+        # Only the wakes of a pool have these two.
+        self.lease: str | None = None
+        self._attempt: int | None = None
         self.lease_seconds = lease_seconds
         # The server has ended the lease, or has not confirmed it in time.
         self.is_lost = False
+        # The lease is lost for the latter reason.
+        self.has_expired = False
         # The server is known to have ended the lease, perhaps at this worker's request.
         self.has_ended = False
         # The attempts of this worker to end the lease.
@@ -41,11 +58,12 @@ class Delivery(ABC):
         self._scheduler = session.scheduler
         self._bucket = bucket
         self._processing = processing
+        self._pauses = pauses
         self._is_interrupted = False
         self._interruptible: set[asyncio.Task[Any] | None] = set()
         self._handler_stop = session.runtime.new_handler_stop()
-        # For each stream, the batch whose handler has returned, until it is acknowledged.
-        self._handled: dict[str, Ack] = {}
+        # For each stream, the offset after its finished batches, until that is acknowledged.
+        self._finished: dict[str, str] = {}
         self._confirmed_at = self._scheduler.loop.time()
         self._expiry: asyncio.TimerHandle | None = None
 
@@ -80,17 +98,29 @@ class Delivery(ABC):
     async def _acknowledge(self, ack: Ack, is_last: bool) -> bool:
         """Returns whether more batches of the stream can follow. The last ack can end the wake."""
 
-    def _labelled(self, batch: Batch) -> Batch:
-        """The batch as the handler gets it."""
-        return batch
+    def _finish(self, name: str, offset: str) -> bool:
+        """A handler has returned. Returns false if its batch counts only after `_flush`."""
+        self._finished[name] = offset
+        return True
+
+    async def _flush(self) -> None:
+        """Waits until the writers of the lease have stored their messages."""
+        return
+
+    def _unsaved(self) -> list[Ack]:
+        return [{"stream": name, "offset": offset} for name, offset in self._finished.items()]
 
     def _watch_lease(self) -> None:
         """Loses the lease when its time has passed without a confirmation."""
-        loop, ends_at = self._scheduler.loop, self._confirmed_at + self.lease_seconds
-        if loop.time() >= ends_at:
+        self._check_expiry()
+        ends_at = self._confirmed_at + self.lease_seconds
+        if not self.has_expired and ends_at < math.inf:
+            self._expiry = self._scheduler.loop.call_at(ends_at, self._watch_lease)
+
+    def _check_expiry(self) -> None:
+        if self._scheduler.loop.time() >= self._confirmed_at + self.lease_seconds:
+            self.has_expired = True
             self.lose(has_ended=False)
-        elif ends_at < math.inf:
-            self._expiry = loop.call_at(ends_at, self._watch_lease)
 
     def _end_watch(self) -> None:
         if self._expiry:
@@ -115,7 +145,7 @@ class Delivery(ABC):
             raise Interrupted
 
     async def _failure_of(self, cursor: Cursor, first: Batch | None = None) -> Exception | None:
-        """Delivers a stream. `first` is the batch at its cursor, if that has been read."""
+        """Delivers a stream. `first` has the messages at its cursor, if they have been read."""
         self._in_progress.add(cursor.stream_id)
         try:
             await self._deliver(cursor, first)
@@ -127,7 +157,6 @@ class Delivery(ABC):
                 raise
             if self.is_lost:
                 raise Interrupted from error
-            self._handled.pop(cursor.stream_id, None)
             self._in_progress.discard(cursor.stream_id)
             return error
         return None
@@ -142,44 +171,62 @@ class Delivery(ABC):
         if on_error := self._processing.on_error:
             await self._session.runtime.call(on_error, name, error)
         else:
-            log.error("processing %r has failed, and will be repeated", name, exc_info=error)
+            attempt = f", attempt {self._attempt}" if self._attempt else ""
+            log.error("an error in the worker of %r%s", name, attempt, exc_info=error)
 
-    async def _deliver(self, cursor: Cursor, batch: Batch | None) -> None:
-        """Stops at the tail of the wake, so that a busy stream does not delay the others."""
-        name, offset, gap = cursor.stream_id, cursor.acked_offset, cursor.gap
-        while batch := batch or await self._read(cursor, offset):
-            if gap:
-                end = batch.gap.to_offset if batch.gap else gap.to_offset
-                batch, gap = replace(batch, gap=Gap(gap.from_offset, end)), None
-            ack = {"stream": name, "offset": batch.offset}
-            if batch.messages or batch.gap:
-                await self._call_handler(name, self._labelled(batch), ack)
-            self._check_interruption()
-            self._handled[name] = ack
-            is_last = batch.up_to_date or batch.offset >= cursor.tail_offset
-            continues = await self._acknowledge(ack, is_last)
-            del self._handled[name]
-            if is_last or not continues:
-                return
-            offset, batch = batch.offset, None
+    async def _deliver(self, cursor: Cursor, first: Batch | None) -> None:
+        """After a failure or a stop, `_finished` has what the last ack of the wake has to save."""
+        name, max_batch = cursor.stream_id, self._processing.max_batch
+        open_stream = partial(linked_stream, self._session, self._bucket, name)
+        batches = Batches(open_stream, cursor, first, max_batch, self.lease)
+        # A retry begins with one message and saves each batch, so it stops exactly at a bad one.
+        is_retry = (self._attempt or 1) > 1
+        size, due_at = 1 if is_retry else max_batch, math.inf
 
-    async def _read(self, cursor: Cursor, offset: str) -> Batch | None:
-        """None if the stream has ended."""
+        def following() -> Batch | None:
+            is_plain = not is_retry and time.monotonic() < due_at
+            return batches.next_at_once(size, self._attempt) if is_plain else None
+
         self._check_interruption()
-        stream = linked_stream(self._session, self._bucket, cursor.stream_id)
-        stream = stream.with_incarnation(cursor.incarnation)
-        try:
-            return await stream._reader({"offset": offset}, LIVE, skip_gaps=True).next_batch()
-        except HeadwaterError as error:
-            if error.code not in STREAM_ENDED:
-                raise
-        return None
+        while batch := await batches.next(size, self._attempt):
+            due_at = min(due_at, time.monotonic() + TURN_SECONDS)
+            if batch.gap:
+                await self._report(name, _loss(name, batch.gap))
+            if batch.messages or batch.gap:
+                await self._call_handler(name, batch, following)
+            else:
+                self._finish(name, batch.offset)
+            self._check_interruption()
+            await self._flush()
+            is_due = size == max_batch and time.monotonic() >= due_at
+            is_last = batches.is_at_end or (is_due and self.lease is not None)
+            if (is_last or is_due or is_retry) and not await self._save(name, is_last):
+                return
+            size, due_at = min(2 * size, max_batch), math.inf if is_due else due_at
 
-    async def _call_handler(self, name: str, batch: Batch, ack: Ack) -> None:
-        runtime = self._session.runtime
-        call = runtime.call if self._processing.concurrency == 1 else runtime.call_concurrently
+    async def _save(self, name: str, is_last: bool) -> bool:
+        """Returns whether more batches of the stream follow."""
+        ack = {"stream": name, "offset": self._finished[name]}
         try:
-            await call(self._handle, name, batch, ack)
+            continues = await self._acknowledge(ack, is_last)
+        except HeadwaterError:
+            # The server would refuse the end of the wake for this ack too.
+            del self._finished[name]
+            raise
+        del self._finished[name]
+        return continues and not is_last
+
+    async def _call_handler(
+        self, name: str, batch: Batch, following: Callable[[], Batch | None]
+    ) -> None:
+        runtime = self._session.runtime
+        try:
+            if runtime.can_interrupt:
+                await self._handle_on_loop(name, batch)
+            else:
+                is_alone = self._processing.concurrency == 1
+                call = runtime.call if is_alone else runtime.call_concurrently
+                await call(self._handle_in_thread, name, batch, following)
         except asyncio.CancelledError as error:
             # Python 3.10 cannot tell who was cancelled.
             is_own_task = getattr(asyncio.current_task(), "cancelling", lambda: True)()
@@ -187,20 +234,59 @@ class Delivery(ABC):
                 raise
             raise RuntimeError("the handler has awaited something that was cancelled") from error
 
-    def _handle(self, name: str, batch: Batch, ack: Ack) -> object:
-        """A blocking handler also runs to its end if it is interrupted meanwhile."""
+    async def _handle_on_loop(self, name: str, batch: Batch) -> None:
+        if self._processing.is_cancelling():
+            # The previous handler has stopped the worker, which learns of it only in its own task.
+            await asyncio.sleep(0)
+        await self._pauses.before_handler()
         self._check_interruption()
-        with self._handler_stop.watch() as has_seen_stop:
-            try:
-                result = self._processing.handler(name, batch)
-            except Cancelled:
-                if not has_seen_stop():
-                    raise
-        if has_seen_stop():
-            raise Interrupted
-        if not inspect.isawaitable(result):
-            # A decorator can hide that its function is a generator.
-            if inspect.isgenerator(result) or inspect.isasyncgen(result):
-                raise TypeError(NO_GENERATOR)
-            self._handled[name] = ack
-        return result
+        context = copy_context()
+        result = context.run(self._processing.handler, name, batch)
+        if _must_be_awaited(result):
+            await (in_context(context, result) if inspect.iscoroutine(result) else result)
+            # The handler may have caught its cancellation, and skipped messages.
+            self._check_interruption()
+        # The timer cannot fire while handlers block.
+        self._check_expiry()
+        self._finish(name, batch.offset)
+
+    def _handle_in_thread(
+        self, name: str, batch: Batch | None, following: Callable[[], Batch | None]
+    ) -> object:
+        """Also handles the `following` batches, since a change of threads costs more than one.
+
+        A handler runs to its end, even if it is interrupted meanwhile.
+        """
+        stop = self._handler_stop
+        with stop.watch() as has_seen_stop:
+            if stop.is_requested():
+                raise Interrupted
+            while batch:
+                try:
+                    result = copy_context().run(self._processing.handler, name, batch)
+                except Cancelled:
+                    if not has_seen_stop():
+                        raise
+                if (is_stopping := stop.is_requested()) and has_seen_stop():
+                    raise Interrupted
+                if _must_be_awaited(result):
+                    # The runtime refuses it.
+                    return result
+                may_continue = self._finish(name, batch.offset) and not is_stopping
+                batch = following() if may_continue else None
+        return None
+
+
+def _must_be_awaited(result: object) -> TypeGuard[Awaitable[object]]:
+    if result is None or inspect.isawaitable(result):
+        return result is not None
+    # A decorator can hide that its function is a generator.
+    if inspect.isgenerator(result) or inspect.isasyncgen(result):
+        raise TypeError(NO_GENERATOR)
+    return False
+
+
+def _loss(name: str, gap: Gap) -> HeadwaterError:
+    messages = f"the messages of {name!r} from {gap.from_offset} to {gap.to_offset}"
+    detail = f"{messages} were discarded before they were processed"
+    return HeadwaterError(detail, 410, "OFFSET_TRIMMED")

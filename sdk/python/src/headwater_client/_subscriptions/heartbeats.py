@@ -10,12 +10,13 @@ from typing import Generic, TypeVar
 from .._http.retries import LIVE
 from .._session import Session
 from .delivery import Delivery
+from .pauses import Pauses
 
 Wake = TypeVar("Wake", bound=Delivery)
 
 MIN_LEASE_SECONDS = 1.0
 HEARTBEATS_PER_LEASE = 3
-# The body of a request has at most 256 KiB.
+# So many wakes fit into the body of a request, unless they have errors.
 MAX_REQUEST_WAKES = 200
 
 
@@ -31,6 +32,9 @@ class Heartbeats(Generic[Wake]):
         # The requests of the last rounds. Each is a task, so one without a response delays none.
         self._rounds: deque[list[asyncio.Task[None]]] = deque()
         self._timer: asyncio.TimerHandle | None = None
+        # The requests of the newest round, until a pause has waited for them.
+        self._newest: list[asyncio.Task[None]] = []
+        self.pauses = Pauses(session.scheduler, self._take_newest)
 
     def add(self, wake: Wake) -> None:
         self._wakes.add(wake)
@@ -59,7 +63,8 @@ class Heartbeats(Generic[Wake]):
             return
         self._schedule(min(wakes, key=lambda wake: wake.lease_seconds))
         self._keep_rounds(HEARTBEATS_PER_LEASE - 1)
-        self._rounds.append(tasks := [])
+        self._newest = []
+        self._rounds.append(tasks := self._newest)
         for start in range(0, len(wakes), MAX_REQUEST_WAKES):
             attempt = partial(self._attempt, wakes[start : start + MAX_REQUEST_WAKES])
             tasks.append(self._scheduler.spawn(self._session.retry(attempt, LIVE)))
@@ -68,6 +73,10 @@ class Heartbeats(Generic[Wake]):
         held = [it for it in wakes if it in self._wakes and not (it.is_lost or it.has_ended)]
         if held:
             await self._send(held)
+
+    def _take_newest(self) -> list[asyncio.Task[None]]:
+        tasks, self._newest = self._newest, []
+        return tasks
 
     def _keep_rounds(self, count: int) -> None:
         while len(self._rounds) > count:

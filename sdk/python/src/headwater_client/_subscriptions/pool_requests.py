@@ -1,6 +1,7 @@
 """The acks, releases and heartbeats of a pool's worker. Its wakes share each request."""
 
 import asyncio
+import json
 from collections import deque
 from dataclasses import dataclass, field
 from typing import Any, NamedTuple
@@ -17,6 +18,9 @@ from .delivery import Delivery
 from .heartbeats import MAX_REQUEST_WAKES
 
 LEASE_ENDED = ("FENCED", "SUBSCRIPTION_NOT_FOUND")
+# The server's limit.
+MAX_BODY_BYTES = 256 << 10
+BYTES_PER_WAKE = MAX_BODY_BYTES // MAX_REQUEST_WAKES
 
 Result = dict[str, Any] | BaseException
 
@@ -26,6 +30,10 @@ class Element(NamedTuple):
 
     wake: Delivery
     body: dict[str, object]
+
+    def max_bytes(self) -> int:
+        error = self.body.get("error")
+        return BYTES_PER_WAKE + (len(json.dumps(error)) if error else 0)
 
 
 async def send_wakes(session: Session, path: str, elements: list[Element]) -> list[Result]:
@@ -115,8 +123,10 @@ class SharedRequests:
     def _flush(self) -> None:
         self._timer = None
         tickets: list[_Ticket] = []
-        while self._waiting and len(tickets) < MAX_REQUEST_WAKES:
+        room = MAX_BODY_BYTES
+        while self._waiting and (size := self._waiting[0].element.max_bytes()) <= room:
             if not (ticket := self._waiting.popleft()).is_abandoned:
+                room -= size
                 tickets.append(ticket)
         if tickets and not self._scheduler.is_closed:
             self._start(tickets)

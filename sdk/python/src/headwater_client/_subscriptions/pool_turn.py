@@ -8,11 +8,13 @@ from typing import Any, NamedTuple
 from .._errors import ClientClosed, HeadwaterError, log
 from .._leases import HeldLease, held
 from .._projection.group import Unread
-from .._results import Batch
 from .._scheduler import GRACE_SECONDS, Signal
 from .._session import Session
+from .batches import PAGE_BYTES_PER_MESSAGE
 from .common import Processing, parse_cursor
 from .delivery import Ack, Delivery
+from .failure import members_of
+from .pauses import Pauses
 from .pool_requests import Element, SharedRequests
 
 
@@ -22,6 +24,7 @@ class Pool(NamedTuple):
     session: Session
     bucket: str | None
     processing: Processing
+    pauses: Pauses
     acks: SharedRequests
     releases: SharedRequests
     # The turn calls no handler any more. It can be called again.
@@ -32,10 +35,11 @@ class Pool(NamedTuple):
 
 class Turn(Delivery):
     def __init__(self, pool: Pool, wake: dict[str, Any]) -> None:
-        super().__init__(pool.session, pool.bucket, pool.processing, wake["lease_ttl_ms"] / 1000)
+        seconds = wake["lease_ttl_ms"] / 1000
+        super().__init__(pool.session, pool.bucket, pool.processing, pool.pauses, seconds)
         self.lease: str = wake["lease"]
         self._pool = pool
-        self._attempt: int = wake["attempt"]
+        self._attempt = wake["attempt"]
         self._cursor = cursor = parse_cursor(wake["streams"][0])
         self._held = HeldLease(self._on_fenced_write, set())
         self._in_progress.add(cursor.stream_id)
@@ -43,6 +47,10 @@ class Turn(Delivery):
         self._is_stopped = False
         # The turn has not been cut short, so an end without progress counts as a stall.
         self._is_complete = False
+        # The members that tell the server why the turn has failed.
+        self.failure: dict[str, object] = {}
+        # The offset after a batch whose handler has returned, while writers have its messages.
+        self._unflushed: str | None = None
         entry = {
             "stream_id": cursor.stream_id,
             "tail_offset": int(cursor.tail_offset),
@@ -50,6 +58,9 @@ class Turn(Delivery):
         }
         # A shared read fills in its first batch.
         self.unread = Unread(entry, cursor.acked_offset, False, start=cursor.acked_offset)
+        if self.unread.missing_bytes() > PAGE_BYTES_PER_MESSAGE * pool.processing.max_batch:
+            # A backlog would exceed its batch, and be read again.
+            self.unread.start = None
 
     def stop(self) -> None:
         """The worker shuts down."""
@@ -83,23 +94,16 @@ class Turn(Delivery):
         error = await self._failure_of(self._cursor, first)
         self._is_complete = True
         if error:
+            self.failure, self._unflushed = members_of(error), None
             await self._report(self._cursor.stream_id, error)
 
-    def _labelled(self, batch: Batch) -> Batch:
-        return Batch(
-            batch.messages,
-            batch.offset,
-            batch.up_to_date,
-            batch.closed,
-            batch.incarnation,
-            batch.gap,
-            record=batch.record,
-            lease=self.lease,
-            attempt=self._attempt,
-        )
+    def _finish(self, name: str, offset: str) -> bool:
+        if not self._held.writers:
+            return super()._finish(name, offset)
+        self._unflushed = offset
+        return False
 
     async def _acknowledge(self, ack: Ack, is_last: bool) -> bool:
-        await self._flush_writers()
         if is_last:
             # The next claim need not wait for the commit of this ack.
             self._pool.free_slot(self)
@@ -107,14 +111,17 @@ class Turn(Delivery):
         self._attempt = 1
         return not result.get("skipped")
 
-    async def _flush_writers(self) -> None:
-        for writer in list(self._held.writers):
-            await writer.flush_from_any_loop()
+    async def _flush(self) -> None:
+        if self._unflushed:
+            for writer in list(self._held.writers):
+                await writer.flush_from_any_loop()
+            super()._finish(self._cursor.stream_id, self._unflushed)
+            self._unflushed = None
 
     async def _send_acks(self, acks: list[Ack], done: bool) -> dict[str, Any]:
         if incarnation := self._cursor.incarnation:
             acks = [{**ack, "incarnation": incarnation} for ack in acks]
-        body = {"lease": self.lease, "acks": acks, "done": done}
+        body = {"lease": self.lease, "acks": acks, "done": done, **self.failure}
         result = await self._pool.acks.send(Element(self, body))
         self.has_ended |= done
         return result
@@ -134,13 +141,11 @@ class Turn(Delivery):
                 ending.cancel()
 
     async def _end(self) -> None:
-        acks = [*self._handled.values()]
-        if self._held.writers and not self.is_lost:
-            try:
-                await self._scheduler.run(self._flush_writers(), GRACE_SECONDS / 2)
-            except Exception:
-                # The batch comes again, and its handler then repeats these messages.
-                acks = []
+        if self._unflushed and not self.is_lost:
+            # After a failure, the batch comes again, and its handler then repeats these messages.
+            with suppress(Exception):
+                await self._scheduler.run(self._flush(), GRACE_SECONDS / 2)
+        acks = self._unsaved()
         try:
             if (acks or self._is_complete) and not self.is_lost:
                 await self._send_acks(acks, done=True)

@@ -31,14 +31,18 @@ class PoolWorker:
         self._scheduler = session.scheduler
         self._path = path
         self._name = name
+        # The slots in use. They are fewer than the concurrency after leases have run out.
         self._slots = processing.concurrency
-        acks, releases = (SharedRequests(session, f"{path}/{it}") for it in ("ack", "release"))
-        self._pool = Pool(session, bucket, processing, acks, releases, self._free_slot, self._fail)
-        self._reads = GroupReads(session, bucket or "")
         self._heartbeats = Heartbeats[Turn](session, self._send_heartbeat)
+        acks, releases = (SharedRequests(session, f"{path}/{it}") for it in ("ack", "release"))
+        pauses = self._heartbeats.pauses
+        self._pool = Pool(
+            session, bucket, processing, pauses, acks, releases, self._free_slot, self._fail
+        )
+        self._reads = GroupReads(session, bucket or "")
         self._turns: dict[Turn, asyncio.Task[None]] = {}
-        # The turns that have a slot.
-        self._busy: set[Turn] = set()
+        # The turns that have a slot, each with the number of slots at its start.
+        self._busy: dict[Turn, int] = {}
         self._shared_reads: set[asyncio.Task[bool]] = set()
         self._has_room = Signal()
         self._has_failed = Signal()
@@ -86,12 +90,15 @@ class PoolWorker:
         self._has_failed.notify()
 
     def _free_slot(self, turn: Turn) -> None:
-        self._busy.discard(turn)
+        if (slots := self._busy.pop(turn, None)) and turn.has_expired:
+            # Too many handlers may have blocked the event loop one after another.
+            self._slots = min(self._slots, (slots + 1) // 2)
         self._has_room.notify()
 
     def _room(self) -> int:
         free = self._slots - len(self._busy)
-        return min(free, MAX_TURNS_PER_SLOT * self._slots - len(self._turns), MAX_CLAIM_WAKES)
+        leases = MAX_TURNS_PER_SLOT * self._slots - len(self._turns)
+        return max(min(free, leases, MAX_CLAIM_WAKES), 0)
 
     async def _claim_until_stopped(self) -> None:
         scheduler = self._scheduler
@@ -108,7 +115,7 @@ class PoolWorker:
 
     async def _claim(self) -> list[dict[str, Any]]:
         """One attempt."""
-        if self._is_stopping:
+        if self._is_stopping or not self._room():
             return []
         body = {"worker": self._name, "limit": self._room()}
         request = json_request("POST", f"{self._path}/claim", body)
@@ -139,9 +146,11 @@ class PoolWorker:
         def end(_: object) -> None:
             del self._turns[turn]
             self._heartbeats.remove(turn)
+            if not (turn.is_lost or turn.failure):
+                self._slots = min(self._slots + 1, self._pool.processing.concurrency)
             self._free_slot(turn)
 
-        self._busy.add(turn)
+        self._busy[turn] = self._slots
         self._heartbeats.add(turn)
         if self._is_stopping:
             turn.stop()

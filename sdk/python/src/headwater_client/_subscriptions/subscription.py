@@ -4,15 +4,17 @@ import os
 import socket
 from collections.abc import AsyncGenerator, Mapping, Sequence
 from dataclasses import replace
-from typing import Any, NoReturn
+from typing import Any, Literal, NoReturn
 
 from .._address import segment
+from .._errors import HeadwaterError
 from .._http import Request, json_request
 from .._http.listing import entries, pages
 from .._http.retries import LIVE
 from .._results import SubscriptionInfo, Wake
 from .._session import Session
 from .common import (
+    DEFAULT_MAX_BATCH,
     ErrorHandler,
     Handler,
     Processing,
@@ -45,9 +47,11 @@ class AsyncSubscription:
         webhook_url: str | None = None,
         lease_ms: int | None = None,
         description: str | None = None,
+        start: Literal["now"] | None = None,
     ) -> None:
         """Creates the subscription, unless it exists with this configuration.
 
+        A pool compares only the arguments that this call names.
         It needs a `pattern` or `streams`, and one of `pool`, `wake_stream` and `webhook_url`.
 
         ```python
@@ -62,6 +66,10 @@ class AsyncSubscription:
             )
         if isinstance(streams, str):
             raise ValueError("streams is a list of names")
+        if start is not None:
+            if start != "now" or not pool:
+                raise ValueError('only a pool takes start, and only "now"')
+            await self._require_start()
         members = {
             "type": "pool" if pool else "pull-wake" if webhook_url is None else "webhook",
             "pattern": pattern,
@@ -70,9 +78,17 @@ class AsyncSubscription:
             "webhook": None if webhook_url is None else {"url": webhook_url},
             "lease_ttl_ms": lease_ms,
             "description": description,
+            "start": start,
         }
         body = {name: value for name, value in members.items() if value is not None}
         await self._session.request(json_request("PUT", self._path, body))
+
+    async def _require_start(self) -> None:
+        """An older server would ignore `start`, and queue all history."""
+        version = (await self._session.json(Request("GET", "/-/version")))["version"]
+        if [int(number) for number in version.split(".")[:2]] < [0, 14]:
+            detail = f"start needs a server of version 0.14.0 or later, and this one has {version}"
+            raise HeadwaterError(detail, 409, "UPGRADE_INCOMPLETE")
 
     async def info(self) -> SubscriptionInfo:
         """The state of the subscription, with the cursors of all its streams."""
@@ -120,12 +136,13 @@ class AsyncSubscription:
         on_error: ErrorHandler | None = None,
         name: str | None = None,
         concurrency: int = 1,
+        max_batch: int = DEFAULT_MAX_BATCH,
     ) -> NoReturn:
         """Calls a handler for new messages, at least once, until the call is cancelled.
 
         `Subscription.work` describes the arguments.
         """
-        processing = Processing(handler, on_error, concurrency)
+        processing = Processing(handler, on_error, concurrency, max_batch)
         session, name = self._session, name or f"{socket.gethostname()}-{os.getpid()}"
         info = await session.json(Request("GET", self._path, {"limit": "1"}), LIVE)
         # A program starts faster without the modules that it does not use.
@@ -146,6 +163,7 @@ class AsyncSubscription:
         *,
         on_error: ErrorHandler | None = None,
         concurrency: int = 1,
+        max_batch: int = DEFAULT_MAX_BATCH,
     ) -> None:
         """Passes the new messages of a webhook's wake to a handler, and ends the wake.
 
@@ -155,7 +173,7 @@ class AsyncSubscription:
         """
         from .wakes import Delays, WakeRun
 
-        processing = Processing(handler, on_error, concurrency)
+        processing = Processing(handler, on_error, concurrency, max_batch)
         if (wake.bucket_id, wake.subscription_id) != (self._bucket, self._id):
             raise TypeError("the wake belongs to another subscription")
         await WakeRun(self._session, wake, None, processing, Delays()).run()

@@ -1,4 +1,4 @@
-"""Processes a wake that has all pending streams: that of a webhook, or of a wake stream."""
+"""Processes a wake that has all pending streams, from a webhook or a wake stream."""
 
 import asyncio
 import math
@@ -58,7 +58,8 @@ class WakeRun(Delivery):
         delays: Delays,
     ) -> None:
         seconds = math.inf if lease_ms is None else lease_ms / 1000
-        super().__init__(session, wake.bucket_id, processing, seconds)
+        self._heartbeats = Heartbeats[WakeRun](session, lambda _: self._heartbeat())
+        super().__init__(session, wake.bucket_id, processing, self._heartbeats.pauses, seconds)
         self.has_progressed = False
         # The streams that have failed, or that wait after an earlier failure.
         self.postponed: list[str] = []
@@ -71,8 +72,7 @@ class WakeRun(Delivery):
         self._lookup: asyncio.Task[None] | None = None
 
     async def run(self) -> None:
-        heartbeats = Heartbeats[WakeRun](self._session, lambda _: self._heartbeat())
-        heartbeats.add(self)
+        self._heartbeats.add(self)
         self._watch_lease()
         try:
             await self._run_lanes()
@@ -81,10 +81,10 @@ class WakeRun(Delivery):
                 await self._scheduler.sleep(FIRST_REPEAT_SECONDS)
             if not (self.is_lost or self.has_ended):
                 with suppress(Interrupted):
-                    await self._send_retried([], done=True)
+                    await self._send_retried(self._unsaved(), done=True)
         finally:
             self._end_watch()
-            heartbeats.close()
+            self._heartbeats.close()
             if self._lookup:
                 self._lookup.cancel()
             if not self.has_ended:
@@ -96,7 +96,7 @@ class WakeRun(Delivery):
 
     def _give_back(self) -> None:
         """Another worker need not wait for the end of the lease."""
-        acks = [] if self.is_lost else [*self._handled.values()]
+        acks = [] if self.is_lost else self._unsaved()
         with suppress(Cancelled):
             task = self._scheduler.spawn(self._send_retried(acks, done=True, retries=NEVER))
             self._scheduler.finish_before_close(task)
@@ -131,16 +131,21 @@ class WakeRun(Delivery):
         if self._delays.seconds_left(name):
             self.postponed.append(name)
         elif error := await self._failure_of(cursor):
+            if name in self._finished:
+                self._note_progress(name)
             self._delays.fail(name)
             self.postponed.append(name)
             await self._report(name, error)
 
     async def _acknowledge(self, ack: Ack, is_last: bool) -> bool:
         done = is_last and self._unfinished == 1 and not self._must_pause()
-        result = await self._send_retried([ack], done)
-        self._delays.succeed(ack["stream"])
-        self.has_progressed = True
+        result = await self._send_retried(self._unsaved() if done else [ack], done)
+        self._note_progress(ack["stream"])
         return not result.get("skipped")
+
+    def _note_progress(self, name: str) -> None:
+        self._delays.succeed(name)
+        self.has_progressed = True
 
     async def _send_retried(
         self, acks: list[Ack], done: bool, retries: Retries = LIVE
