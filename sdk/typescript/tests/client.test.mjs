@@ -197,7 +197,7 @@ test("the wake of a webhook is processed, with a gap for discarded messages", as
     const body = await buffer(request)
     const wake = await client.verifyWebhook(body, request.headers["webhook-signature"])
     await assert.rejects(demo.subscription("hook").process(wake, assert.fail), TypeError)
-    await subscription.process(wake, (batch) => batches.push(batch))
+    await subscription.process(wake, (batch) => batches.push(batch), { onError() {} })
     response.end()
   })
   await (await subscription.create({ pattern: "jobs/**", webhookUrl })).pause()

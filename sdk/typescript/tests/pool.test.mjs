@@ -7,7 +7,8 @@ import { tmpdir } from "node:os"
 import { join } from "node:path"
 import { buffer } from "node:stream/consumers"
 import { test } from "node:test"
-import { Headwater } from "headwater-client"
+import { format } from "node:util"
+import { Headwater, RetryAfter } from "headwater-client"
 import { startServer } from "../../../tests/support/server.mjs"
 import { afterServer, drop, hang, openProxy, refuse } from "../../scenarios/tests/proxy.mjs"
 import { newPool, startProgram, work } from "./pool-support.mjs"
@@ -120,7 +121,7 @@ test("discarded messages are a gap, and a pool below /v1/stream shares its reads
   await streams[0].retain(offset)
   const [proxy, seen, stop] = [await proxied(t), new Map(), new AbortController()]
   const handler = ({ id, messages, gap }) => seen.set(id, [messages, gap?.to])
-  const options = { concurrency: 3, signal: stop.signal }
+  const options = { concurrency: 3, signal: stop.signal, onError() {} }
   const working = proxy.client.subscription("pooled").work(handler, options)
   await until(async () => (await pool.info()).pendingStreams === 0)
   await (stop.abort() ?? working)
@@ -167,11 +168,17 @@ test("a stop acknowledges finished batches, and releases the others as no attemp
   const jobs = await newPool(client, 4)
   const worker = work(t, client, jobs, { concurrency: 3 })
   const [finishes, sees, throws] = await Promise.all(range(3).map(worker.call))
-  await worker.stop()
+  let hasReturned = false
+  const stopped = worker.stop().then(() => {
+    hasReturned = true
+  })
   await jobs.has(4, 3)
   finishes.end()
   sees.end(sees.signal.aborted)
+  await jobs.has(3, 1)
+  assert.equal(hasReturned, false)
   throws.fail(new Error("stopped"))
+  await stopped
   await jobs.has(3, 0)
   const cursors = await jobs.cursors()
   assert.equal(cursors.find(({ isPending }) => !isPending).id, finishes.id)
@@ -198,7 +205,7 @@ for (const [type, create] of Object.entries({
     const first = await worker.call(0)
     await jobs.pool.seek({ "job-0": "oldest" })
     first.end()
-    await worker.call(1)
+    ;(await worker.call(1)).end()
     await until(() => worker.errors.length > 0)
     await worker.stop()
     assertLost(worker.errors, ["job-0"])
@@ -232,7 +239,7 @@ for (const [type, create] of Object.entries({
     const worker = work(t, proxy.client, jobs)
     const call = await worker.call(0)
     assert.equal("lease" in call, type === "pool")
-    await worker.stop()
+    worker.stop()
     await until(() => proxy.matching(/\/ack/).length >= 4)
     call.end()
     await until(async () => (await jobs.pool.info()).pendingStreams === 0)
@@ -276,6 +283,78 @@ test("a lost response to the last acknowledgement repeats nothing", async (t) =>
   assert.deepEqual([worker.calls.length, worker.errors], [1, []])
 })
 
+test("cut batches have their own records and offsets, and only the last is up to date", async (t) => {
+  const jobs = await newPool(client, 1)
+  const stream = jobs.bucket.stream("job-0")
+  const offsets = [await stream.append(["ü"]), await stream.append([{ a: 1 }, 44])]
+  offsets.push(await stream.append([5]))
+  await stream.close()
+  const { calls } = work(t, client, jobs, { handler() {}, maxBatch: 2 })
+  await jobs.has(0, 0)
+  assert.deepEqual(
+    calls.map((it) => [it.messages, it.record, it.offset, it.upToDate, it.closed]),
+    [
+      [[1, "ü"], 0, offsets[0], false, false],
+      [[{ a: 1 }, 44], 2, offsets[1], false, false],
+      [[5], 4, offsets[2], true, true],
+    ],
+  )
+})
+
+test("the log names the stream and the attempt, and the server gets any thrown value", async (t) => {
+  const [jobs, proxy] = [await newPool(client, 1), await proxied(t)]
+  const { mock } = t.mock.method(console, "error", () => {})
+  class Declined extends Error {}
+  const thrown = [new Declined("no funds \ud83d"), Object.create(null), undefined]
+  const handler = ({ attempt }) => Promise.reject(thrown[attempt - 1])
+  work(t, proxy.client, jobs, { handler, onError: undefined })
+  await until(() => proxy.matching(/\/ack/).length >= 3)
+  const errors = (await proxy.acks()).map(({ wakes }) => wakes[0].error)
+  assert.deepEqual(errors.slice(0, 3), ["Declined: no funds \ufffd", "Error", "Error: undefined"])
+  assert.match(format(...mock.calls[1].arguments), /job-0, attempt 2/)
+})
+
+test("RetryAfter and start refuse values without a meaning", async () => {
+  for (const delay of [Number.NaN, -1, "5", undefined]) {
+    assert.throws(() => new RetryAfter(delay), RangeError)
+  }
+  for (const options of [
+    { pool: true, start: "oldest" },
+    { wakeStream: "log", start: "now" },
+  ]) {
+    const created = client
+      .bucket("demo")
+      .subscription("late")
+      .create({ pattern: "*", ...options })
+    await assert.rejects(created, { name: "TypeError", message: /only a pool takes start/ })
+  }
+})
+
+const BLOCKING_WORKER = `
+  import { Headwater } from "headwater-client"
+  const [url, id, awaits] = process.argv.slice(1)
+  const bucket = new Headwater(url).bucket(id)
+  let shared
+  async function handler(batch) {
+    console.log(batch.id)
+    if (awaits) await (shared ??= bucket.stream("log").head().finally(() => (shared = undefined)))
+    Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 250)
+  }
+  await bucket.subscription("jobs").work(handler, { concurrency: 16, onError() {} })`
+
+test("handlers that together block for longer than a lease each run once", async (t) => {
+  const jobs = await newPool(client, 16, LEASE)
+  const { lines } = startProgram(t, BLOCKING_WORKER, server.url, jobs.bucket.id)
+  await jobs.has(0, 0)
+  assert.equal(lines.length, 16)
+})
+
+test("handlers that block after the same request get through with fewer slots", async (t) => {
+  const jobs = await newPool(client, 16, LEASE)
+  startProgram(t, BLOCKING_WORKER, server.url, jobs.bucket.id, "awaits")
+  await jobs.has(0, 0)
+})
+
 test("a generator is refused as a handler", async () => {
   for (const handler of [function* () {}, async function* () {}]) {
     const working = client.bucket("demo").subscription("jobs").work(handler)
@@ -292,10 +371,11 @@ test("an exception of onError ends the worker", async (t) => {
 test("the deletion of the pool ends the worker, and cancels its handlers", async (t) => {
   const jobs = await newPool(client, 1)
   const worker = work(t, client, jobs, { concurrency: 2 })
-  const { signal } = await worker.call(0)
+  const { signal, end } = await worker.call(0)
   await jobs.pool.delete()
+  await until(() => signal.aborted)
+  end()
   await assert.rejects(worker.ended, { code: "SUBSCRIPTION_NOT_FOUND" })
-  assert.ok(signal.aborted)
 })
 
 test("a handler survives a restart of the server", async (t) => {
