@@ -75,18 +75,6 @@ class Examples(Terminal):
             status, _ = self.ask(f"curl -i '{url}?offset=-1'")
             self.assertEqual(status, {"keeps": 200, "discards": 410}[effect])
 
-    def test_the_worker_of_a_pool_gets_old_and_new_messages_and_ends_at_sigterm(self):
-        (code,) = code_blocks("docs/clients.md", "js")
-        (self.work / "worker.mjs").write_text(code)
-        self.use_typescript_package()
-        self.leave_open("headwater dev", "listening on")
-        create = "headwater create --content-type application/json"
-        self.type(f"{create} demo/mail-ada --data 1")
-        worker = self.leave_open("node worker.mjs", "mail-ada [ 1 ]")
-        self.type(f"{create} demo/mail-bob --data 2")
-        self.see(worker, "mail-bob [ 2 ]")
-        self.stop(worker)
-
     def test_the_cors_rule_admits_only_its_origins(self):
         (rule,) = [text for text in code_blocks("docs/clients.md", "text") if "--cors" in text]
         self.leave_open(f"headwater serve --bucket demo {rule.strip()}", "listening on")

@@ -906,6 +906,13 @@ const GROUPS = {
       programs: [MINIO],
       reads: ["sdk/python", "sdk/typescript"],
     },
+    backlog: {
+      purpose: "a pool gets through 100,000 jobs despite a rate limit, bad messages and kills",
+      seconds: 50,
+      run: "node --test --test-reporter=spec tests/backlog/backlog.test.mjs",
+      needs: ["debug", "typescript_package", "python_package"],
+      reads: ["sdk/python", "sdk/scenarios", "sdk/typescript"],
+    },
     wallet: {
       purpose: "the wallet equals a model despite latency, dropped requests and kill -9",
       seconds: 120,

@@ -1,0 +1,111 @@
+"""The worker of docs/guides/workers.md, alone and with each recipe."""
+
+import http.server
+import json
+import re
+import threading
+import time
+
+from tests.docs.terminal import DEV, PATIENCE_SECONDS, Terminal, blocks, code_blocks, set_up
+from tests.support.server import eventually
+
+GUIDE = "docs/guides/workers.md"
+WORKER, START, SEND, PARK, DEADLINE, FAIRNESS = code_blocks(GUIDE, "js")
+(RUN, QUEUE), (SHOW, SKIP) = blocks(GUIDE)
+DEMO = "http://127.0.0.1:4437/demo"
+
+
+def setUpModule():
+    set_up()
+
+
+class MailService(http.server.BaseHTTPRequestHandler):
+    """It refuses the mail `bad`. The first try of `limited` gets 429, and that of `hung` nothing."""
+
+    def do_POST(self):
+        name = json.loads(self.rfile.read(int(self.headers["Content-Length"])))["id"]
+        is_first = name not in self.server.times
+        self.server.times.setdefault(name, []).append(time.monotonic())
+        if is_first and name == "hung":
+            self.rfile.read()
+            return
+        status = 422 if name == "bad" else 429 if is_first and name == "limited" else 200
+        self.send_response_only(status)
+        self.send_header("Retry-After", "2")
+        self.end_headers()
+
+
+class Workers(Terminal):
+    def setUp(self):
+        super().setUp()
+        self.use_typescript_package()
+        self.leave_open(DEV, "listening on")
+        service = http.server.ThreadingHTTPServer(("127.0.0.1", 0), MailService)
+        self.times = service.times = {}
+        threading.Thread(target=service.serve_forever, daemon=True).start()
+        self.addCleanup(service.server_close)
+        self.addCleanup(service.shutdown)
+        self.environment["MAIL_URL"] = f"http://127.0.0.1:{service.server_port}"
+
+    def start(self, *functions, code=WORKER):
+        """Runs the worker, with these functions in place of those that have their names."""
+        for function in functions:
+            old = re.search(rf"^{function.split('(')[0]}\(.*?^}}\n", code, re.M | re.S)[0]
+            code = code.replace(old, function)
+        (self.work / "worker.mjs").write_text(code)
+        return self.leave_open(RUN, "")
+
+    def queue(self, stream, *names, method="PUT"):
+        mails = json.dumps([{"id": name, "to": name} for name in names])
+        self.type(f"curl --fail -X {method} {DEMO}/{stream} --json '{mails}'")
+
+    def wait_for(self, name, tries=1):
+        eventually(name, PATIENCE_SECONDS, lambda: len(self.times.get(name, ())) >= tries)
+
+    def test_the_first_worker_sends_a_mail_and_stops(self):
+        worker = self.start()
+        self.type(QUEUE)
+        self.see(worker, "mail to ada@example.com")
+        self.stop(worker)
+
+    def test_a_pool_that_starts_now_leaves_out_history(self):
+        self.queue("mail-ada", "old")
+        create = re.search(r"^const mailer = .*\n", WORKER, re.M)[0]
+        worker = self.start(code=WORKER.replace(create, f"{START}console.log('created')\n"))
+        self.see(worker, "created")
+        self.queue("mail-ada", "new", method="POST")
+        self.assertEqual(self.see(worker, "new\n"), "mail to new\n")
+
+    def test_a_rate_limit_delays_a_mail_and_an_operator_skips_a_bad_one(self):
+        self.queue("mail-ada", "limited", "bad", "last")
+        self.start(SEND)
+        self.wait_for("bad", tries=3)
+        refused, accepted = self.times["limited"]
+        self.assertGreaterEqual(accepted - refused, 2)
+        self.assertIn("the mail service says 422", self.type(SHOW))
+        self.assertNotIn("last", self.times)
+        self.type(f"{SKIP} --yes")
+        self.wait_for("last")
+
+    def test_a_bad_mail_is_parked(self):
+        self.queue("mail-ada", "bad", "last")
+        self.start(SEND, PARK)
+        self.wait_for("last")
+        (parked,) = json.loads(self.type(f"curl {DEMO}/parked"))
+        self.assertEqual((parked["stream"], parked["mail"]["id"]), ("mail-ada", "bad"))
+
+    def test_a_call_that_hangs_is_repeated(self):
+        self.queue("mail-ada", "hung", "last")
+        self.start(SEND, DEADLINE.replace("10_000", "1000"))
+        self.wait_for("last")
+        self.assertGreaterEqual(len(self.times["hung"]), 2)
+
+    def test_a_customer_does_not_wait_for_the_handlers_of_another(self):
+        for number in range(6):
+            self.queue(f"mail-acme.{number}", "slow")
+        hanging = SEND.split("\n")[0] + "\n  console.log(mail.id)\n"
+        hanging += '  if (mail.id === "slow") await new Promise(() => {})\n}\n'
+        worker = self.start(hanging, code=WORKER.split("const mailer")[0] + FAIRNESS)
+        self.see(worker, "slow\n" * 5)
+        self.queue("mail-globex.0", "quick")
+        self.assertEqual(self.see(worker, "quick\n"), "quick\n")
