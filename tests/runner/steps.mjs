@@ -911,7 +911,7 @@ const GROUPS = {
       seconds: 50,
       run: "node --test --test-reporter=spec tests/backlog/backlog.test.mjs",
       needs: ["debug", "typescript_package", "python_package"],
-      reads: ["sdk/python", "sdk/scenarios", "sdk/typescript"],
+      reads: ["sdk/python", "sdk/typescript"],
     },
     wallet: {
       purpose: "the wallet equals a model despite latency, dropped requests and kill -9",

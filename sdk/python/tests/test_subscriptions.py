@@ -11,6 +11,7 @@ import pytest
 from aiohttp import web
 from headwater_client import AsyncHeadwater, Cancellation, Cancelled, Gap
 from headwater_client._subscriptions import webhooks as verification
+from headwater_client._subscriptions.delivery import TURN_SECONDS
 from server import eventually
 from support import GUARD_SECONDS, other_tasks, until
 from test_stream import refused
@@ -131,6 +132,8 @@ async def test_a_fenced_worker_acknowledges_nothing_more_and_claims_again(async_
         seen.extend(text[0] for text in batch.messages)
         if seen == ["a"]:
             await subscription.seek({"job-a": "oldest"})
+            # The ack of this batch is then due, and shows the loss.
+            await asyncio.sleep(TURN_SECONDS)
 
     await bucket.stream("job-a").append(*pages)
     async with running(subscription.work(handle)):

@@ -141,6 +141,21 @@ async fn the_slots_share_their_requests() -> Result<(), BoxError> {
 }
 
 #[test]
+fn cut_batches_have_their_own_records_and_offsets() -> Result<()> {
+    let server = Server::new();
+    let (jobs, outlines) = (pool(&server, LONG_LEASE, 1)?, Mutex::new(Vec::new()));
+    let appends = json!({ "appends": [{ "stream": "job-0", "messages": vec![2; 249] }] });
+    post(&server.client(), "/-/append/demo", &appends)?;
+    work(&jobs, 1, |Delivery { batch, .. }| {
+        outlines.lock().push((batch.record(), batch.offset.parse::<u64>()?, batch.up_to_date));
+        Ok(())
+    })?;
+    let expected = [(Some(0), 200, false), (Some(100), 400, false), (Some(200), 500, true)];
+    assert_eq!(outlines.into_inner(), expected);
+    Ok(())
+}
+
+#[test]
 fn a_lone_turn_has_one_read_and_one_ack() -> Result<()> {
     let (server, log) = (Server::new(), Log::default());
     pool(&server, LONG_LEASE, 1)?;
