@@ -144,14 +144,14 @@ const CHECKS = {
       const stream = await bucket.stream("after-lost").create()
       for (let count = 0; count < 4; count++) {
         bucket
-          .stream("lost")
+          .stream(`lost-${count}`)
           .append([0], { signal: stopped.signal })
           .catch(() => {})
         await new Promise((resolve) => setTimeout(resolve, 50))
       }
       const start = performance.now()
       for (let count = 0; count < 5; count++) {
-        await Promise.all([stream.append([1]), stream.append([2])])
+        await Promise.all([stream.append([1]), stream.append([2], { key: `key-${count}` })])
       }
       stopped.abort()
       return performance.now() - start

@@ -63,8 +63,8 @@ impl AsyncHeadwater {
     /// Whether the client keeps the result of its token function. Default: `true`.
     ///
     /// With `false`, each request calls the function in the caller's task, so that it can return
-    /// the token of the caller's user. Each append is then one request, each follower has its own
-    /// connection, and a state handle reads before each update.
+    /// the token of the caller's user. Only appends with one token to one stream then share a
+    /// request, each follower has its own connection, and a state handle reads before each update.
     ///
     /// Writers and answers send from tasks of their own, which lack the caller's task-local and
     /// thread-local values. Create those through [`Self::with_token`].

@@ -6,15 +6,18 @@
 mod driver;
 mod queue;
 
+use std::future::poll_fn;
 use std::sync::Arc;
+use std::task::{Context, Poll};
 
-use futures_util::future::OptionFuture;
+use futures_util::FutureExt as _;
+use futures_util::future::Shared;
 use http::Method;
 use tokio::sync::Notify;
 use tokio::task::coop::unconstrained;
 use tokio::time::{Instant, timeout};
 
-use self::queue::{Queue, Reply, Token, Waiting};
+use self::queue::{Driving, Queue, Reply, Token, Waiting};
 use super::Appended;
 use super::round::Call;
 use crate::error::Result;
@@ -27,6 +30,8 @@ struct Place {
     number: u64,
     reply: Reply,
     attention: Arc<Notify>,
+    /// The driver, as long as this call polls it.
+    driver: Option<Shared<Driving>>,
 }
 
 /// Stores the call after the earlier ones. It takes its place at the first poll.
@@ -74,19 +79,22 @@ async fn ask_caller(session: &Session) -> Attempt<Token> {
 impl Place {
     fn take(call: Call, token: Option<Token>, called_at: Instant) -> Self {
         let queue = Queue::of(&call.stream, token);
-        let (number, reply, attention) = queue.push(call, called_at);
-        Self { queue, number, reply, attention }
+        let mut state = queue.state.lock();
+        let (number, reply, attention) = queue.push(&mut state, call, called_at);
+        let driver = driver::start(&queue, state);
+        Self { queue, number, reply, attention, driver }
     }
 
     async fn result(mut self) -> Result<Appended> {
-        let mut driver = driver::start(&self.queue);
         loop {
             tokio::select! {
                 biased;
-                Some(()) = OptionFuture::from(driver.as_mut()) => driver = None,
+                () = poll_fn(|context| drive(&self.queue, &mut self.driver, context)) => {}
                 Ok((result, _resumption)) = &mut self.reply => return result,
                 () = self.attention.notified() => {
-                    driver = driver.or_else(|| driver::start(&self.queue));
+                    if self.driver.is_none() {
+                        self.driver = driver::start(&self.queue, self.queue.state.lock());
+                    }
                     Box::pin(self.answer_token_request()).await;
                 }
             }
@@ -101,6 +109,17 @@ impl Place {
             drop(request.send(ask_caller(&self.queue.session).await));
         }
     }
+}
+
+/// Polls the driver until it ends or has a task. The call's result comes by its reply.
+fn drive(queue: &Queue, driver: &mut Option<Shared<Driving>>, context: &mut Context) -> Poll<()> {
+    if let Some(running) = driver {
+        let has_task = queue.state.lock().driver_has_task;
+        if has_task || running.poll_unpin(context).is_ready() {
+            *driver = None;
+        }
+    }
+    Poll::Pending
 }
 
 impl Drop for Place {

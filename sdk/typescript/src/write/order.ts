@@ -18,7 +18,7 @@ import { MAX_REQUEST_APPENDS } from "./shared-append.js"
 interface Waiting extends Call {
   calledAt: number
   retryForMs: number
-  /** The offset after its messages, or the error that ends it. */
+  /** The offset after the call's messages, or the error that ends it. */
   result?: Outcome
   /** Tells the call that it has its result, or that it leads. */
   wake?: () => void
@@ -38,8 +38,7 @@ export function appendInOrder(call: Call): Promise<string> {
   const { connection, path } = call.endpoint
   const { root, lease } = connection
   const hasOneCaller = connection.sharesAppends
-  // A Worker's cancelled request never settles, and would block the stream for all others.
-  if (isolatesRequests || !(hasOneCaller || connection.asksEachCaller)) return appendAtOnce(call)
+  if (!hasOneCaller && (isolatesRequests || !connection.asksEachCaller)) return appendAtOnce(call)
   const order = orders.get(root) ?? { queues: new Map(), admissions: new Map() }
   orders.set(root, order)
   const retryForMs = call.request.retryForMs ?? connection.retryForMs
@@ -78,8 +77,14 @@ async function admit(order: Order, stream: string, call: Waiting): Promise<strin
 }
 
 function enter({ queues }: Order, name: string, call: Waiting, caller?: CallerToken) {
-  const queue = queues.get(name) ?? new Queue(() => queues.delete(name), caller)
+  const existing = queues.get(name)
+  if (existing) return existing.run(call)
+  const remove = () => queues.get(name) === queue && queues.delete(name)
+  const queue: Queue = new Queue(remove, caller)
   queues.set(name, queue)
+  // A Worker's cancelled request never settles, and would block the stream for all others. Only
+  // the calls of one turn are sure to belong to one request.
+  if (isolatesRequests) queueMicrotask(remove)
   return queue.run(call)
 }
 

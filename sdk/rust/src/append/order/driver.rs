@@ -6,10 +6,12 @@ use std::time::Duration;
 
 use futures_util::FutureExt as _;
 use futures_util::future::{Shared, WeakShared};
+use parking_lot::MutexGuard;
 use tokio::sync::oneshot;
+use tokio::task::yield_now;
 use tokio::time::{sleep, timeout};
 
-use super::queue::{Driving, Queue, Token};
+use super::queue::{Driving, Queue, State, Token};
 use crate::append::Appended;
 use crate::append::bucket_queue::MAX_REQUEST_APPENDS;
 use crate::append::round::Round;
@@ -18,22 +20,26 @@ use crate::retry::{Attempt, Failure, Kind};
 /// The longest wait for the callers of a round, who tend to append again and can share the next.
 const MAX_WAIT_FOR_CALLERS: Duration = Duration::from_millis(1);
 
-/// Returns a new driver, which the caller has to poll. One that runs already gets a task.
-pub(super) fn start(queue: &Arc<Queue>) -> Option<Shared<Driving>> {
-    let mut state = queue.state.lock();
-    if let Some(running) = state.driver.as_ref().and_then(WeakShared::upgrade) {
-        let has_task = mem::replace(&mut state.driver_has_task, true);
-        drop(state);
-        if !has_task {
-            tokio::spawn(running);
-        }
-        return None;
+/// Makes sure that the queue has a driver. A single call gets it to poll, and else it has a task.
+pub(super) fn start(queue: &Arc<Queue>, mut state: MutexGuard<State>) -> Option<Shared<Driving>> {
+    let running = state.driver.as_ref().and_then(WeakShared::upgrade);
+    let had_task = running.is_some() && state.driver_has_task;
+    let needs_task = running.is_some() || state.calls.len() > 1;
+    let driver = running.unwrap_or_else(|| {
+        let (queue, token) = (queue.clone(), queue.token());
+        let driver =
+            Driver { queue, token, max_calls: MAX_REQUEST_APPENDS, is_in_task: needs_task };
+        driver.run().boxed().shared()
+    });
+    (state.driver, state.driver_has_task) = (driver.downgrade(), needs_task);
+    drop(state);
+    if !needs_task {
+        return Some(driver);
     }
-    let driver =
-        Driver { queue: queue.clone(), token: queue.token(), max_calls: MAX_REQUEST_APPENDS };
-    let driver = driver.run().boxed().shared();
-    (state.driver, state.driver_has_task) = (driver.downgrade(), false);
-    Some(driver)
+    if !had_task {
+        tokio::spawn(driver);
+    }
+    None
 }
 
 struct Driver {
@@ -42,6 +48,14 @@ struct Driver {
     token: Option<Token>,
     /// It shrinks while rounds are refused as a whole, until the call that causes this is alone.
     max_calls: usize,
+    is_in_task: bool,
+}
+
+enum Step {
+    Send(Round),
+    /// The request for other calls must not see the task-local values of the first caller.
+    MoveToTask,
+    End,
 }
 
 /// The end of a round.
@@ -58,11 +72,19 @@ impl Driver {
     async fn run(mut self) {
         let mut has_failed = false;
         loop {
-            let refusal = if has_failed { Box::pin(self.renew_token()).await } else { None };
+            let refusal =
+                if mem::take(&mut has_failed) { Box::pin(self.renew_token()).await } else { None };
             let settled = if let Some((number, failure)) = refusal {
                 self.settle(&[number], vec![Some(Err(failure))])
             } else {
-                let Some(round) = self.next_round() else { return };
+                let round = match self.next_step() {
+                    Step::Send(round) => round,
+                    Step::MoveToTask => {
+                        yield_now().await;
+                        continue;
+                    }
+                    Step::End => return,
+                };
                 let Some(&last) = round.numbers.last() else { continue };
                 let sent = self.queue.unless_cancelled(last, round.send()).await;
                 let Some(results) = sent else { continue };
@@ -77,15 +99,17 @@ impl Driver {
         }
     }
 
-    /// Ends the driver if no call is left.
-    fn next_round(&self) -> Option<Round> {
+    fn next_step(&mut self) -> Step {
         let mut state = self.queue.state.lock();
         if state.calls.is_empty() {
             state.driver = None;
-            return None;
+            return Step::End;
+        }
+        if state.driver_has_task && !mem::replace(&mut self.is_in_task, true) {
+            return Step::MoveToTask;
         }
         let calls = state.calls.iter_mut().map(|(number, waiting)| (*number, &mut waiting.call));
-        Some(Round::take(calls, self.max_calls, self.token.as_ref()))
+        Step::Send(Round::take(calls, self.max_calls, self.token.as_ref()))
     }
 
     /// Asks the first caller. If its token function fails, the result is its number and the failure.

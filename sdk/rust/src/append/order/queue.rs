@@ -90,7 +90,12 @@ impl Queue {
     }
 
     /// Returns the call's number, and where it gets its result and the driver's requests.
-    pub(super) fn push(&self, call: Call, called_at: Instant) -> (u64, Reply, Arc<Notify>) {
+    pub(super) fn push(
+        &self,
+        state: &mut State,
+        call: Call,
+        called_at: Instant,
+    ) -> (u64, Reply, Arc<Notify>) {
         let (result, receiver) = oneshot::channel();
         let attention = Arc::new(Notify::new());
         let waiting = Waiting {
@@ -102,7 +107,6 @@ impl Queue {
             attention: attention.clone(),
             token_request: None,
         };
-        let mut state = self.state.lock();
         let number = state.next_number;
         state.next_number += 1;
         state.calls.insert(number, waiting);
