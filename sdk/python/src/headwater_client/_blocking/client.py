@@ -61,10 +61,10 @@ class Headwater:
             certificate is not retried, unless the server has responded before.
         headers: Are added to each request, and are the same for all callers.
         multiplex: By default, the live readers and the concurrent appends of a bucket share
-            requests, unless the credential can differ by call. With `False`, they never do. With
-            `True`, appends also share requests through an `http` without a `token`, so all callers
-            must have the same rights. A shared request has no caller's context variables, and so
-            belongs to no caller's trace.
+            requests, unless the credential can differ by call. With `False`, two streams never do.
+            With `True`, appends also share requests through an `http` without a `token`, so all
+            callers must have the same rights. A request for several streams has no caller's context
+            variables, and so belongs to no caller's trace.
         cache_token: All callers use one result of the token function, until the server refuses it
             or you call `forget_token`. Set it if the token does not depend on the caller, so that
             calls can share requests.
