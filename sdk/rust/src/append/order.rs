@@ -112,7 +112,11 @@ impl Place {
 }
 
 /// Polls the driver until it ends or has a task. The call's result comes by its reply.
-fn drive(queue: &Queue, driver: &mut Option<Shared<Driving>>, context: &mut Context) -> Poll<()> {
+fn drive(
+    queue: &Queue,
+    driver: &mut Option<Shared<Driving>>,
+    context: &mut Context<'_>,
+) -> Poll<()> {
     if let Some(running) = driver {
         let has_task = queue.state.lock().driver_has_task;
         if has_task || running.poll_unpin(context).is_ready() {

@@ -21,7 +21,10 @@ use crate::retry::{Attempt, Failure, Kind};
 const MAX_WAIT_FOR_CALLERS: Duration = Duration::from_millis(1);
 
 /// Makes sure that the queue has a driver. A single call gets it to poll, and else it has a task.
-pub(super) fn start(queue: &Arc<Queue>, mut state: MutexGuard<State>) -> Option<Shared<Driving>> {
+pub(super) fn start(
+    queue: &Arc<Queue>,
+    mut state: MutexGuard<'_, State>,
+) -> Option<Shared<Driving>> {
     let running = state.driver.as_ref().and_then(WeakShared::upgrade);
     let had_task = running.is_some() && state.driver_has_task;
     let needs_task = running.is_some() || state.calls.len() > 1;
