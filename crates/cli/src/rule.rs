@@ -22,6 +22,8 @@ pub(crate) fn effects(rule: &str) -> Option<String> {
         rule.max_messages.map(|count| format!("keeps only the last {count} messages")),
         rule.delete_after.map(|age| format!("deletes a stream {} after its last write", time(age))),
         rule.max_unacked_age.map(|age| format!("waits up to {} for subscriptions", time(age))),
+        rule.default_wait()
+            .map(|age| format!("exceeds that size for up to {} for subscriptions", time(age))),
     ];
     Some(effects.into_iter().flatten().collect::<Vec<_>>().join(", and "))
 }
@@ -42,7 +44,10 @@ mod tests {
         for (rule, expected) in [
             ("max-age=12m", "discards messages older than 12 minutes"),
             ("delete-after=24h", "deletes a stream 1 day after its last write"),
-            ("max-bytes=12", "keeps only the last 12 bytes"),
+            (
+                "max-bytes=12",
+                "keeps only the last 12 bytes, and exceeds that size for up to 1 hour for subscriptions",
+            ),
             (
                 "max-bytes=1GiB, max-unacked-age=1500ms",
                 "keeps only the last 1GiB, and waits up to 1500 milliseconds for subscriptions",

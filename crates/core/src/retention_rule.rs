@@ -23,6 +23,10 @@ pub struct RetentionRule {
     pub max_unacked_age: Option<NonZeroU64>,
 }
 
+/// How long `max-bytes` and `max-messages` wait for subscriptions without `max-unacked-age`, in
+/// milliseconds.
+pub const DEFAULT_WAIT_MS: NonZeroU64 = NonZeroU64::new(60 * 60 * 1000).unwrap();
+
 /// The units are spelled out, since `12m` could be taken for a year.
 const DURATION_EXAMPLE: &str = "30d (d for days, h for hours, m for minutes, s for seconds or ms \
     for milliseconds; give months and years in days)";
@@ -63,11 +67,10 @@ impl RetentionRule {
         }
         let rule = Self::from_values(values);
         // A wait without effect would discard messages that the client expects to be kept.
-        let by_size = rule.max_bytes.or(rule.max_messages).is_some();
         let shortest = rule.max_age.into_iter().chain(rule.delete_after).min();
         if rule
             .max_unacked_age
-            .is_some_and(|wait| !by_size && shortest.is_none_or(|age| wait <= age))
+            .is_some_and(|wait| !rule.limits_size() && shortest.is_none_or(|age| wait <= age))
         {
             return Err(invalid(
                 "max-unacked-age needs max-bytes, max-messages, or a shorter max-age or \
@@ -75,6 +78,15 @@ impl RetentionRule {
             ));
         }
         Ok(rule)
+    }
+
+    /// How long its limits of size wait for subscriptions, if it names no `max-unacked-age`.
+    pub fn default_wait(self) -> Option<NonZeroU64> {
+        (self.limits_size() && self.max_unacked_age.is_none()).then_some(DEFAULT_WAIT_MS)
+    }
+
+    fn limits_size(self) -> bool {
+        self.max_bytes.or(self.max_messages).is_some()
     }
 
     /// `None` for the rule `none`.

@@ -150,7 +150,14 @@ pub(super) fn open(
     ));
     let engine = Engine {
         checkpoints: Checkpoints::new(shards(), clock(), log(), writer.clone(), purges.clone()),
-        rules: Rules::new(shards(), clock(), log(), writer.clone(), subscriptions.clone()),
+        rules: Rules::new(
+            shards(),
+            clock(),
+            log(),
+            writer.clone(),
+            usage.clone(),
+            subscriptions.clone(),
+        ),
         expiry: Expiry::new(shards(), clock(), log(), writer.clone()),
         feeds: Feeds::new(shards(), log()),
         shards: shards(),

@@ -8,7 +8,7 @@ use headwater_core::command::Command;
 use headwater_core::ids::{Boundary, NodeTime, Offset, Record, StreamId, WallTime};
 use headwater_core::state::{ClockStep, wall_at};
 use headwater_core::stream::read::StreamMetadata;
-use headwater_core::stream::rule::{Boundaries, RuleCheck, RuleVerdict};
+use headwater_core::stream::rule::{Boundaries, RuleCheck, RuleVerdict, SlowestCursor};
 use headwater_core::values::WaitsFor;
 use headwater_storage::Error;
 use parking_lot::Mutex;
@@ -17,7 +17,7 @@ use super::changes::ChangeSet;
 use super::clock::NodeClock;
 use super::shards::Shards;
 use super::timers::Timers;
-use super::{EngineError, Log, Subscriptions, Writer};
+use super::{EngineError, Log, Subscriptions, Usage, Writer};
 
 /// The time from a change to the check, in milliseconds. A busy stream is trimmed this often.
 const CHECK_DELAY_MS: u64 = 1_000;
@@ -37,12 +37,17 @@ const PREPARED_MAX: usize = 4_096;
 /// No further check of a step begins after this many milliseconds. A check may wait for downloads.
 const STEP_MS_MAX: u64 = 200;
 
+/// The default wait for subscriptions ends when the disk or the quota of the bucket is this full, in
+/// percent. Writes would soon be refused otherwise, which is what a limit of size should prevent.
+const FULL_PERCENT: u128 = 80;
+
 /// Applies the retention rules of all streams.
 pub struct Rules {
     shards: Arc<Shards>,
     clock: Arc<NodeClock>,
     log: Arc<Log>,
     writer: Arc<Writer>,
+    usage: Arc<Usage>,
     subscriptions: Arc<Subscriptions>,
     /// Locked before any shard.
     checks: Mutex<Checks>,
@@ -87,9 +92,10 @@ impl Rules {
         clock: Arc<NodeClock>,
         log: Arc<Log>,
         writer: Arc<Writer>,
+        usage: Arc<Usage>,
         subscriptions: Arc<Subscriptions>,
     ) -> Self {
-        Self { shards, clock, log, writer, subscriptions, checks: Mutex::default() }
+        Self { shards, clock, log, writer, usage, subscriptions, checks: Mutex::default() }
     }
 
     /// Checks a stream at `at` or earlier.
@@ -195,14 +201,34 @@ impl Rules {
     }
 
     fn apply_rule(&self, check: &RuleCheck) -> Result<RuleVerdict, EngineError> {
-        let RuleCheck { metadata, rule, .. } = check;
-        let slowest = rule.max_unacked_age.and_then(|_| self.subscriptions.slowest(metadata.id));
-        let verdict =
-            check.run(slowest, &StoredStream { log: &self.log, shards: &self.shards, metadata })?;
+        let stored =
+            StoredStream { log: &self.log, shards: &self.shards, metadata: &check.metadata };
+        let verdict = check.run(self.awaited_cursor(check), &stored)?;
         if let Some(apply) = verdict.apply.clone() {
             self.writer.submit(&Command::ApplyRule(apply))?;
         }
         Ok(verdict)
+    }
+
+    /// The cursor for which a rule may wait.
+    fn awaited_cursor(
+        &self,
+        RuleCheck { metadata, rule, .. }: &RuleCheck,
+    ) -> Option<SlowestCursor> {
+        rule.max_unacked_age.or(rule.default_wait())?;
+        let slowest = self.subscriptions.slowest(metadata.id)?;
+        let may_wait =
+            rule.max_unacked_age.is_some() || !self.lacks_space(metadata.name.bucket_str());
+        may_wait.then_some(slowest)
+    }
+
+    /// Whether the disk or the quota of a bucket has reached [`FULL_PERCENT`].
+    fn lacks_space(&self, bucket: &str) -> bool {
+        let store = &self.log.store;
+        let disk = store.disk_bytes().ok().zip(store.available().ok());
+        let disk = disk.map(|(size, free)| (size.saturating_sub(free), size));
+        let mut spaces = disk.into_iter().chain(self.usage.bytes_and_limit(bucket));
+        spaces.any(|(used, size)| u128::from(used) * 100 >= u128::from(size) * FULL_PERCENT)
     }
 }
 

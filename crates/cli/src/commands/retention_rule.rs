@@ -44,6 +44,9 @@ Directives:
   delete-after=30d     delete the stream this long after its last write
   max-unacked-age=14d  wait this long for subscriptions to acknowledge a message
 
+Without max-unacked-age, max-bytes and max-messages wait up to an hour for subscriptions, while the
+disk and the bucket's quota are less than 80 % full.
+
 Units of time: ms, s, m (minutes), h and d (days)
 
 Examples:

@@ -181,6 +181,12 @@ impl Usage {
         self.has_byte_limit().then(|| self.snapshots.lock())
     }
 
+    /// The bytes that a bucket retains, and the most that it may, if it has such a limit.
+    pub(crate) fn bytes_and_limit(&self, bucket: &str) -> Option<(u64, u64)> {
+        let counters = self.counters(bucket)?;
+        Some((counters.stored_bytes(), self.byte_limit(&counters)?.value))
+    }
+
     /// Whether the quota of a bucket allows another event in a wake stream.
     pub(crate) fn allows_wake_event(&self, bucket: &BucketId) -> bool {
         self.counters(bucket.as_str()).is_none_or(|counters| {

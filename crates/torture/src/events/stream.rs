@@ -8,6 +8,9 @@ use super::cursor::Cursor;
 use super::rule::Rule;
 use crate::log::{Checked, breach};
 
+/// How long a limit of size waits for subscriptions without `max-unacked-age`.
+const DEFAULT_WAIT_MS: u64 = 3_600_000;
+
 /// The server measures its downtime with coarser clocks.
 const CLOCK_TOLERANCE: Duration = Duration::from_millis(100);
 
@@ -134,7 +137,8 @@ impl EventStream {
         let last = self.messages().last();
         let written = last.map_or(self.created, |message| message.sent);
         let is_due = self.rule.delete_after.is_some_and(|age| written.may_be_older(age))
-            && !last.is_some_and(|message| self.awaits_ack(message, Timestamp::may_be_older));
+            && !(self.rule.max_unacked_age.is_some()
+                && last.is_some_and(|message| self.awaits_ack(message, Timestamp::may_be_older)));
         if is_due || matches!(self.phase, Phase::Creating | Phase::Deleting) {
             return Ok(());
         }
@@ -183,7 +187,9 @@ impl EventStream {
 
     /// Whether the rule must keep a message for a subscription.
     fn awaits_ack(&self, message: &Message, is_older: fn(Timestamp, u64) -> bool) -> bool {
-        self.rule.max_unacked_age.is_some_and(|age| !is_older(message.sent, age))
+        let Rule { max_unacked_age, max_age, .. } = self.rule;
+        // The default wait does not delay `max-age`, which is always shorter here.
+        !is_older(message.sent, max_unacked_age.or(max_age).unwrap_or(DEFAULT_WAIT_MS))
             && self.cursors.iter().any(|cursor| cursor.ceiling() < message.end)
     }
 }

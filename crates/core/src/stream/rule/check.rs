@@ -35,7 +35,7 @@ pub struct RuleCheck {
     pub metadata: StreamMetadata,
     /// Its rule.
     pub rule: RetentionRule,
-    /// Including that of the last write.
+    /// The marks of the stream, and one for its last write.
     marks: Vec<TimeMark>,
     /// `None` if the application has no snapshot.
     coverage: Option<Coverage>,
@@ -95,7 +95,7 @@ impl Stream {
 }
 
 impl RuleCheck {
-    /// Decides what is due.
+    /// Decides what is due. Without `slowest`, the rule waits for no subscription.
     pub fn run<B: Boundaries>(
         &self,
         slowest: Option<SlowestCursor>,
@@ -103,17 +103,21 @@ impl RuleCheck {
     ) -> Result<RuleVerdict, B::Error> {
         let Self { metadata, rule, now, .. } = self;
         let apply = |action| Some(ApplyRule { id: metadata.id, rule: *rule, action });
+        let wait = rule.max_unacked_age.or(rule.default_wait());
+        // The default wait delays neither `max-age` nor `delete-after`, which can be legal deadlines.
+        let are_ages_exact = rule.max_unacked_age.is_none();
+        let exact_age = rule.max_age.filter(|_| are_ages_exact);
+        let too_old_to_wait = self.older_than(wait).max(self.older_than(exact_age));
         // From this offset on, messages are kept for the subscription.
-        let too_old_to_wait = self.older_than(rule.max_unacked_age);
         let unacked = slowest
             .map(|SlowestCursor { offset, name }| {
                 (offset.max(too_old_to_wait.offset), WaitsFor::Subscription(name))
             })
-            .filter(|(from, _)| rule.max_unacked_age.is_some() && *from < metadata.tail);
+            .filter(|(from, _)| wait.is_some() && *from < metadata.tail);
 
         let delete_at = rule.delete_after.map(|age| reaches(metadata.written_at, age));
         let is_idle = delete_at.is_some_and(|at| at <= *now);
-        if is_idle && unacked.is_none() {
+        if is_idle && (are_ages_exact || unacked.is_none()) {
             let apply = apply(RuleAction::Delete(metadata.written_at));
             return Ok(RuleVerdict { apply, ..RuleVerdict::default() });
         }
@@ -135,7 +139,7 @@ impl RuleCheck {
                 storage.floor(from)?
             };
             (boundary, waits_for) = (boundary.min(kept), Some(subscription));
-            wait_ends = self.next_to_reach(rule.max_unacked_age);
+            wait_ends = self.next_to_reach(wait);
         }
         let delete_at = delete_at.filter(|_| !is_idle);
         let times = [self.next_to_reach(rule.max_age), delete_at, grace_ends, wait_ends];

@@ -48,7 +48,8 @@ fn is_due(rule: RetentionRule, later: &[[u64; 3]], age: u64, acked: u64) -> bool
     let is_over = exceeds(age, rule.max_age)
         || exceeds(later.len() as u64, rule.max_messages)
         || (exceeds(tail - start, rule.max_bytes) && later.len() > 1);
-    is_over && (end <= acked || rule.max_unacked_age.is_none_or(|limit| age > limit.get()))
+    // No run lasts as long as the default wait of a limit of size.
+    is_over && (end <= acked || exceeds(age, rule.max_unacked_age.or(rule.max_age)))
 }
 
 proptest! {

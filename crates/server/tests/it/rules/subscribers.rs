@@ -1,7 +1,8 @@
-//! `max-unacked-age`: a rule waits for the slowest subscription.
+//! A rule waits for the slowest subscription: a limit of size by default, and every directive with
+//! `max-unacked-age`.
 
 use super::{Log, RULE};
-use crate::clock::{DAY, HOUR, MINUTE};
+use crate::clock::{DAY, HOUR, MINUTE, SECOND};
 use crate::subscriptions::{SUB, Subscription, pull};
 use crate::support::{RESTARTS, delete, put};
 
@@ -18,8 +19,44 @@ fn ack(log: &Log, subscription: Subscription, offset: u64) {
 }
 
 #[test]
-fn without_the_directive_a_rule_does_not_wait() {
-    subscribed("max-messages=1", &["a", "b"]).after(0).keeps("b").waits_for(None);
+fn a_limit_of_size_waits_for_the_ack() {
+    for rule in ["max-messages=1", "max-bytes=1"] {
+        let log = subscribed(rule, &["a", "b", "c"]);
+        log.after(0).keeps("abc").waits_for(Some("subscription=sub"));
+        ack(&log, SUB, 1);
+        log.after(MINUTE).keeps("bc");
+    }
+}
+
+#[test]
+fn the_default_wait_ends_for_each_message_after_an_hour_despite_restarts() {
+    for restart in RESTARTS {
+        let mut log = subscribed("max-messages=1", &["a"]);
+        log.after(30 * MINUTE).append(&["b", "c"]);
+        restart(&mut log.server);
+        log.after(29 * MINUTE).keeps("abc").after(2 * MINUTE).keeps("bc");
+        log.after(30 * MINUTE).keeps("c").waits_for(None);
+    }
+}
+
+#[test]
+fn the_default_wait_delays_no_age() {
+    let log = subscribed("max-age=1m, max-messages=1", &["a", "b"]);
+    log.after(50 * SECOND).keeps("ab").after(10 * SECOND).keeps("").waits_for(None);
+    let log = subscribed("max-messages=1, delete-after=1m", &["a", "b"]);
+    log.after(50 * SECOND).keeps("ab").after(10 * SECOND).is_gone();
+}
+
+#[test]
+fn only_the_default_wait_ends_in_a_bucket_that_is_nearly_full() {
+    for (rule, kept) in
+        [("max-messages=1", "h"), ("max-messages=1, max-unacked-age=1h", "abcdefgh")]
+    {
+        let log = subscribed(rule, &["a", "b", "c", "d", "e", "f", "g"]);
+        log.server.send(put("/-/limits/demo").json(r#"{"max_bytes":10}"#)).expect(200);
+        log.after(0).keeps("abcdefg").append(&["h"]);
+        log.after(0).keeps(kept);
+    }
 }
 
 #[test]

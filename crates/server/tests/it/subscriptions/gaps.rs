@@ -20,7 +20,10 @@ fn a_wake_has_a_readable_offset_and_the_gap_after_any_kind_of_trim() {
     for requests in [
         vec![put("/ds/demo/a/snapshot/3").text("one")],
         vec![put("/demo/a/snapshot/3").text("one"), put("/demo/a/retention/3")],
-        vec![put("/demo/a/retention-rule").header("Stream-Retention", "max-messages=1")],
+        vec![
+            put("/demo/a/retention-rule")
+                .header("Stream-Retention", "max-messages=1, max-unacked-age=1ms"),
+        ],
     ] {
         let (server, clock) = pending_pull();
         server.write("a", "two");

@@ -10,6 +10,9 @@ use crate::check;
 const LATE_MS: u64 = 2_000;
 const LATE_AFTER_ACK_MS: u64 = 61_000;
 
+/// How long a limit of size waits for subscriptions without `max-unacked-age`.
+const DEFAULT_WAIT_MS: u64 = 3_600_000;
+
 /// A rule, in the spelling of responses. Its durations are in seconds.
 #[derive(Debug, Clone, PartialEq)]
 pub(super) struct Rule(pub(super) String);
@@ -112,6 +115,9 @@ impl Model {
         let reason = found.waits_for.as_deref().unwrap_or_default();
         self.coverage.count("rule waits for the grace", reason == "snapshot-grace");
         self.coverage.count("rule waits for a subscription", reason.starts_with("subscription"));
+        let is_by_default = stream.retention.rule.value("max-unacked-age").is_none();
+        let waits_by_default = is_by_default && reason.starts_with("subscription");
+        self.coverage.count("limit of size waits by default", waits_by_default);
         let is_behind =
             due.ends || found.retained < due.retained || (allowed == due && found != due);
         stream.retention.waits_for = found.waits_for;
@@ -138,7 +144,15 @@ impl Model {
         }
         let mut ends =
             rule.value("delete-after").is_some_and(|age| stream.written_at + age * 1000 < self.now);
-        if let Some((too_old, (cursor, id))) = older("max-unacked-age").zip(self.slowest(key)) {
+        // The default wait delays no age. It ends in a bucket that is nearly full, which one with a
+        // quota may have been at the time of the server's check.
+        let has_quota = self.limits_of(&key.0).bucket_bytes.is_some();
+        let waits_by_default = rule.value("max-unacked-age").is_none() && !ends;
+        let by_default = (waits_by_default && (is_late || !has_quota)).then(|| {
+            stream.older_than(DEFAULT_WAIT_MS, self.now, is_late).max(older("max-age").unwrap_or(0))
+        });
+        let too_old = older("max-unacked-age").or(by_default);
+        if let Some((too_old, (cursor, id))) = too_old.zip(self.slowest(key)) {
             let kept = cursor.max(too_old).max(stream.retained);
             if kept < retained || (ends && kept < stream.tail()) {
                 (ends, retained) = (false, retained.min(kept));
@@ -153,7 +167,9 @@ impl Retention {
     fn check_delay(&mut self, due: Option<Verdict>, now: u64) -> Result<(), String> {
         let same = self.overdue.take().filter(|(before, _)| Some(before) == due.as_ref());
         self.overdue = same.or(due.map(|due| (due, now)));
-        let limit = self.rule.value("max-unacked-age").map_or(LATE_MS, |_| LATE_AFTER_ACK_MS);
+        let is_waiting = self.waits_for.as_ref().is_some_and(|it| it.starts_with("subscription"));
+        let may_wait = is_waiting || self.rule.value("max-unacked-age").is_some();
+        let limit = if may_wait { LATE_AFTER_ACK_MS } else { LATE_MS };
         match &self.overdue {
             Some((due, since)) if now - since > limit => Err(format!("the rule is late: {due:?}")),
             _ => Ok(()),

@@ -9,16 +9,19 @@ use headwater_core::state;
 
 use super::{Model, Snapshot, Stream};
 
+/// How long a limit of size waits for subscriptions without `max-unacked-age`.
+const DEFAULT_WAIT_MS: u64 = 3_600_000;
+
 /// The node times of a stream that its rule depends on.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Times {
-    /// Of each message.
+    /// The time of each message.
     written: Vec<u64>,
-    /// Of the creation, the last append or the close.
+    /// The time of the creation, the last append or the close.
     last_write: u64,
-    /// Of the last write before the present rule. Older messages may count as written then.
+    /// The time of the last write before the present rule. Older messages may count as written then.
     before_rule: u64,
-    /// Of each snapshot of the application, with its record.
+    /// The time of each snapshot of the application, with its record.
     published: Vec<(u64, usize)>,
 }
 
@@ -36,19 +39,31 @@ impl Model {
         self.default_rules.get(bucket).copied().unwrap_or_default()
     }
 
-    /// The first record that the rule of a stream must keep, and why.
-    pub(crate) fn trim_limit(&self, name: &StreamName, now: u64) -> (usize, Kept) {
+    /// The first record that the rule of a stream must keep, and why. A lack of space ends the
+    /// default wait for subscriptions.
+    pub(crate) fn trim_limit(
+        &self,
+        name: &StreamName,
+        now: u64,
+        lacks_space: bool,
+    ) -> (usize, Kept) {
         let stream = &self.streams[name];
+        let waits = stream.rule.max_unacked_age.is_some() || !lacks_space;
+        let cursor = if waits { self.lowest_cursor(name) } else { u64::MAX };
         let age = |record: usize| now.saturating_sub(stream.times.written[record]);
-        self.first_kept(stream, self.lowest_cursor(name), now, age)
+        self.first_kept(stream, cursor, now, age)
     }
 
     /// The record up to which the rule must trim within a second. Ages can be exceeded by an
-    /// eighth, and acks count only after a minute.
-    pub(crate) fn overdue_trim(&self, stream: &Stream, now: u64) -> usize {
+    /// eighth, and acks count only after a minute. So does the end of a subscription, if the rule
+    /// `was_waiting` for one.
+    pub(crate) fn overdue_trim(&self, name: &StreamName, now: u64, was_waiting: bool) -> usize {
+        let stream = &self.streams[name];
+        let is_linked = was_waiting || self.lowest_cursor(name) < u64::MAX;
+        let cursor = if is_linked || stream.rule.max_unacked_age.is_some() { 0 } else { u64::MAX };
         let Times { written, before_rule, .. } = &stream.times;
         let age = |record: usize| now.saturating_sub(written[record].max(*before_rule)) * 7 / 8;
-        self.first_kept(stream, 0, now, age).0
+        self.first_kept(stream, cursor, now, age).0
     }
 
     /// Whether `delete-after` may end the stream.
@@ -59,7 +74,8 @@ impl Model {
             stream.is_awaited(record, cursor, now.saturating_sub(stream.times.written[record]))
         };
         exceeds(now.saturating_sub(stream.times.last_write), stream.rule.delete_after)
-            && !(stream.first..stream.next()).any(is_awaited)
+            && !(stream.rule.max_unacked_age.is_some()
+                && (stream.first..stream.next()).any(is_awaited))
     }
 
     fn first_kept(
@@ -138,7 +154,8 @@ impl Stream {
     }
 
     fn is_awaited(&self, record: usize, cursor: u64, age: u64) -> bool {
-        self.rule.max_unacked_age.is_some_and(|max| age <= max.get())
+        let by_default = age <= DEFAULT_WAIT_MS && !exceeds(age, self.rule.max_age);
+        self.rule.max_unacked_age.map_or(by_default, |max| age <= max.get())
             && cursor < self.start_of(record + 1)
     }
 }

@@ -25,7 +25,7 @@ const MESSAGE: &[u8] = b"message\n";
 pub(super) const MESSAGE_BYTES: u64 = MESSAGE.len() as u64;
 
 /// It trims pending messages too.
-const RULE: &str = "max-bytes=16";
+const RULE: &str = "max-bytes=16, max-unacked-age=1ms";
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Path {

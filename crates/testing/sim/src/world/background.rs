@@ -155,7 +155,9 @@ impl World {
                 name.key()
             );
         };
-        let (limit, why) = model.trim_limit(name, self.now());
+        let is_disk_tight = self.disk.with(|medium| medium.capacity < self.ample_capacity);
+        let may_lack_space = is_disk_tight || model.quotas.bucket_bytes_max.is_some();
+        let (limit, why) = model.trim_limit(name, self.now(), may_lack_space);
         if first > limit {
             return violation!(
                 "{}: {} has discarded record {limit}: {why:?}",

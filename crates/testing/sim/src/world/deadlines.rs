@@ -1,7 +1,8 @@
 //! Checks that nothing is late: when the server has done all its work, no rule, wake or lease may
 //! be overdue, and the status of each subscription is true.
 
-use headwater_core::ids::SubscriptionName;
+use headwater_core::ids::{StreamName, SubscriptionName};
+use headwater_core::values::WaitsFor;
 
 use super::World;
 use crate::bug::Bug;
@@ -19,8 +20,11 @@ impl World {
         self.clients.absent_since = Some(self.now());
         for _ in 0..*self.rng.pick(&[0, 1, 1, 4]) {
             let (model, now) = (&self.history.live, self.now());
-            let due: Vec<_> =
-                model.streams.values().map(|it| (it.id, model.overdue_trim(it, now))).collect();
+            let due = model.streams.iter().map(|(name, stream)| {
+                let was_waiting = matches!(self.waits_for(name), Some(WaitsFor::Subscription(_)));
+                (stream.id, model.overdue_trim(name, now, was_waiting))
+            });
+            let due: Vec<_> = due.collect();
             self.pass(1_001);
             self.finish_background_work()?;
             for (id, first) in due.into_iter().filter(|_| self.must_be_on_time()) {
@@ -38,6 +42,11 @@ impl World {
         }
         self.clients.absent_since = None;
         Ok(())
+    }
+
+    /// What the rule of a stream waits for, according to the server.
+    pub(super) fn waits_for(&self, name: &StreamName) -> Option<WaitsFor> {
+        self.engine().stream_now(name)?.metadata.rule?.1
     }
 
     /// Runs the server's threads until they log nothing more. No time passes.

@@ -139,11 +139,11 @@ impl World {
 
     fn check_rule_at_limit(&self, name: &StreamName) -> Check {
         let (model, now) = (&self.history.live, self.now());
-        let (stream, (limit, why)) = (&model.streams[name], model.trim_limit(name, now));
+        let (stream, (limit, why)) = (&model.streams[name], model.trim_limit(name, now, false));
         if stream.first < limit || model.is_deletion_due(name, now) {
             return violation!("{}: {} never reached its limit", name.key(), stream.rule);
         }
-        let waits_for = self.engine().stream_now(name).and_then(|it| it.metadata.rule?.1);
+        let waits_for = self.waits_for(name);
         let is_awaited = |other| {
             model
                 .subscriptions

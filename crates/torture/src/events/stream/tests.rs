@@ -15,8 +15,17 @@ fn stream(rule: Rule, old: usize) -> EventStream {
     stream
 }
 
+/// A rule that waits for no subscription.
+const IMPATIENT: Rule = Rule {
+    max_age: None,
+    max_bytes: None,
+    max_messages: None,
+    delete_after: None,
+    max_unacked_age: Some(0),
+};
+
 fn keep_one() -> Rule {
-    Rule { max_messages: Some(1), ..Rule::default() }
+    Rule { max_messages: Some(1), ..IMPATIENT }
 }
 
 fn ack(cursors: &mut [Cursor], offset: u64) {
@@ -41,7 +50,7 @@ fn allows_up_to(stream: &EventStream, boundary: u64) {
 
 #[test]
 fn an_early_trim_by_age_size_or_number_is_found() {
-    let none = Rule::default();
+    let none = IMPATIENT;
     allows_up_to(&stream(Rule { max_age: HOUR, ..none }, 1), 10);
     allows_up_to(&stream(Rule { max_messages: Some(2), ..none }, 0), 20);
     for (bytes, boundary) in [(30, 10), (29, 20), (1, 30)] {
@@ -58,11 +67,13 @@ fn an_append_that_a_crash_has_lost_allows_no_trim() {
 
 #[test]
 fn a_trim_of_unacknowledged_messages_is_found() {
-    let mut stream = stream(Rule { max_unacked_age: HOUR, ..keep_one() }, 1);
-    ack(&mut stream.cursors[1..], 40);
-    allows_up_to(&stream, 10);
-    stream.cursors[0].sending(25);
-    allows_up_to(&stream, 20);
+    for max_unacked_age in [HOUR, None] {
+        let mut stream = stream(Rule { max_unacked_age, ..keep_one() }, 1);
+        ack(&mut stream.cursors[1..], 40);
+        allows_up_to(&stream, 10);
+        stream.cursors[0].sending(25);
+        allows_up_to(&stream, 20);
+    }
 }
 
 #[test]
