@@ -20,6 +20,8 @@ LIMITS = {f"max_{name}": 1_000_000 for name in LIMITED}
 PULL = {"type": "pull-wake", "pattern": "s*", "streams": ["s"], "wake_stream": "wakes"}
 SETTINGS = {**PULL, "lease_ttl_ms": 60_000, "description": "d"}
 CURSOR = {"stream": "s", "offset": START, "incarnation": None}
+SEEK_CURSOR = {**CURSOR, "record": None, "expected_offset": None}
+LEASE_ACK = {"lease": "", "acks": [CURSOR], "done": False, "error": None, "retry_after_ms": None}
 WAKE = {"wake_id": "w", "generation": 1}
 ACK = {**WAKE, "acks": [CURSOR], "done": False}
 APPEND = {
@@ -56,24 +58,25 @@ EXAMPLES = {
         "duplicate_keys": False,
         "allow_weaker_access": False,
     },
-    "NewSubscription": SETTINGS,
+    "NewSubscription": {**SETTINGS, "start": "now"},
     "Release": WAKE,
-    "Seek": {"cursors": [CURSOR]},
+    "Seek": {"cursors": [SEEK_CURSOR]},
     "SubscriptionUpdate": {**SETTINGS, "webhook": None, "paused": False, "retry_now": False},
 }
 
 #: The same for the wakes of a pool, by the last part of their path. The test fills in the lease.
 POOL_EXAMPLES = {
-    "ack": ("LeaseAck", {"lease": "", "acks": [CURSOR], "done": False}),
+    "ack": ("LeaseAck", LEASE_ACK),
     "release": ("LeaseRelease", {"lease": ""}),
 }
 
 #: The changes that a schema cannot judge. A type needs its destination, and a burst its rate.
-#: Only a pool reads the limit of a claim.
+#: Only a pool reads the limit of a claim. A cursor without a record needs its offset.
 #: Limits refuse unknown members, but ignore those of their response.
 BEYOND_THE_SCHEMA = {
     ("Claim", "limit"),
     ("NewSubscription", "wake_stream"),
+    ("Seek", "offset"),
     ("LimitChanges", "max_request_rate"),
     ("LimitChanges", "unknown"),
 }
@@ -161,7 +164,7 @@ class Requests(unittest.TestCase):
 
     def test_the_examples_have_each_member_of_their_schemas(self):
         schemas = self.document["components"]["schemas"]
-        nested = {"StreamAppend": APPEND, "Cursor": CURSOR}
+        nested = {"StreamAppend": APPEND, "Cursor": CURSOR, "SeekCursor": SEEK_CURSOR}
         nested |= {"ProducerStamp": APPEND["producer"], "NewStream": APPEND["create"]}
         nested |= dict(POOL_EXAMPLES.values())
         for name, example in (EXAMPLES | nested).items():

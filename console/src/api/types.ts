@@ -305,7 +305,11 @@ export interface components {
         LeaseAck: {
             acks?: components["schemas"]["Cursor"][] | null;
             done?: boolean | null;
+            /** @description With done: why the turn has failed. The server keeps the first 512 bytes. */
+            error?: string | null;
             lease: string;
+            /** @description With done: the shortest delay before the next wake of the stream, up to an hour. */
+            retry_after_ms?: number | null;
         };
         /** @description The release of a pool's wake. */
         LeaseRelease: {
@@ -332,6 +336,8 @@ export interface components {
         };
         LinkedStream: {
             acked_offset: string;
+            /** @description When a pending stream is shown: the record at acked_offset. It is null unless the stream is JSON, and if storage is slow. */
+            acked_record?: number | null;
             /**
              * Format: int64
              * @description When a pool is shown: 1 plus the stalls since the cursor has moved.
@@ -342,11 +348,19 @@ export interface components {
             /** @description When a pool is shown: the worker that has the lease of this stream. */
             holder?: string | null;
             incarnation?: string;
+            /** @description When a pending stream of a pool is shown: the error of its last stall. */
+            last_error?: string | null;
+            /** @description When a pending stream of a pool is shown: the worker of its last stall. */
+            last_worker?: string | null;
             /** @description When a pool is shown: the time of that worker's claim. */
             leased_since?: string | null;
             /** @enum {string} */
             link_type: "explicit" | "glob";
             path: string;
+            /** @description When a pending stream is shown: the messages from acked_offset to tail_offset. It is null if storage is slow. */
+            pending_messages?: number | null;
+            /** @description When a pending stream is shown: the time of its first pending message. It is null if that has no stored time, and if storage is slow. */
+            pending_since?: string | null;
             tail_offset: string;
         };
         Me: {
@@ -423,6 +437,8 @@ export interface components {
             lease_ttl_ms?: number | null;
             /** @description A subscription needs a pattern, streams, or both. */
             pattern?: string | null;
+            /** @description A new pool skips the messages that its streams have already. It is not stored. */
+            start?: "now" | null;
             streams?: string[] | null;
             /** @enum {string} */
             type: "webhook" | "pull-wake" | "pool";
@@ -691,7 +707,17 @@ export interface components {
             refused: number;
         };
         Seek: {
-            cursors: components["schemas"]["Cursor"][];
+            cursors: components["schemas"]["SeekCursor"][];
+        };
+        SeekCursor: {
+            /** @description The seek is refused unless this is the present acked_offset. */
+            expected_offset?: string | null;
+            incarnation?: string | null;
+            /** @description A cursor needs either an offset or a record. */
+            offset?: string | null;
+            /** @description Only for a JSON stream. */
+            record?: number | null;
+            stream: string;
         };
         SignedLink: {
             expires_at_ms: number | null;
@@ -1148,6 +1174,7 @@ export type RefusedRequest = components['schemas']['RefusedRequest'];
 export type Release = components['schemas']['Release'];
 export type Sample = components['schemas']['Sample'];
 export type Seek = components['schemas']['Seek'];
+export type SeekCursor = components['schemas']['SeekCursor'];
 export type SignedLink = components['schemas']['SignedLink'];
 export type Snapshot = components['schemas']['Snapshot'];
 export type SplitPlan = components['schemas']['SplitPlan'];

@@ -398,9 +398,9 @@ groups:
           runbook: docs/runbook.md#a-subscription-is-behind
           summary: "A subscription of {{ $labels.instance }} has kept messages waiting for half an hour"
           description: >-
-            A subscription has had no ack, or a stream of a pool has got no worker. `headwater
-            subscription ls BUCKET` shows the affected subscriptions. Start their workers, or remove
-            unused ones. Retention rules can discard pending messages.
+            A subscription has had no ack, or a stream of a pool gets no worker, fails or does not
+            catch up. `headwater subscription ls BUCKET` shows the affected subscriptions. Retention
+            rules can discard pending messages.
 
       - alert: HeadwaterPoolBacklog
         # The minimum ignores bursts that the workers clear. A single jump raises it for only 10m.
@@ -418,17 +418,17 @@ groups:
             the pools with pending streams. Start more workers, or raise their concurrency.
 
       - alert: HeadwaterPoolStreamsFail
-        # Each attempt queues the stream anew, so HeadwaterSubscriptionBehind does not see it.
         expr: headwater_pool_failing_streams > 0
         for: 15m
         labels:
           severity: ticket
         annotations:
           runbook: docs/runbook.md#a-stream-of-a-pool-is-stuck
-          summary: "Streams in a pool of {{ $labels.instance }} keep failing"
+          summary: "{{ $value }} streams in pools of {{ $labels.instance }} keep failing"
           description: >-
             Their handler fails, or its worker dies, before it acknowledges a message. `headwater
-            subscription show` names such a stream, and the worker's log has the cause.
+            subscription ls BUCKET` names the pool, and `headwater subscription show` the streams
+            with their errors and pending messages.
 
       - alert: HeadwaterPoolLeaseOld
         # Set the threshold above the time of your longest handler.

@@ -15,8 +15,18 @@ pub enum SubscriptionType {
 }
 
 #[derive(Serialize, JsonSchema)]
+#[serde(rename_all = "lowercase")]
+#[schemars(inline)]
+pub enum SubscriptionStart {
+    Now,
+}
+
+#[derive(Serialize, JsonSchema)]
 pub struct NewSubscription {
     pub r#type: SubscriptionType,
+    /// A new pool skips the messages that its streams have already. It is not stored.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub start: Option<SubscriptionStart>,
     #[serde(flatten)]
     pub settings: SubscriptionSettings,
 }
@@ -118,7 +128,7 @@ pub struct WebhookSigning {
     pub jwks_url: String,
 }
 
-#[derive(Serialize, Deserialize, JsonSchema)]
+#[derive(Default, Serialize, Deserialize, JsonSchema)]
 pub struct LinkedStream {
     pub path: String,
     #[serde(default)]
@@ -143,6 +153,29 @@ pub struct LinkedStream {
     /// When a pool is shown: 1 plus the stalls since the cursor has moved.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub attempt: Option<u64>,
+    /// When a pending stream is shown: the record at acked_offset. It is null unless the stream is
+    /// JSON, and if storage is slow.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(extend("nullable" = true))]
+    pub acked_record: Option<Option<u64>>,
+    /// When a pending stream is shown: the messages from acked_offset to tail_offset. It is null if
+    /// storage is slow.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(extend("nullable" = true))]
+    pub pending_messages: Option<Option<u64>>,
+    /// When a pending stream is shown: the time of its first pending message. It is null if that has
+    /// no stored time, and if storage is slow.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(extend("nullable" = true))]
+    pub pending_since: Option<Option<String>>,
+    /// When a pending stream of a pool is shown: the error of its last stall.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(extend("nullable" = true))]
+    pub last_error: Option<Option<String>>,
+    /// When a pending stream of a pool is shown: the worker of its last stall.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(extend("nullable" = true))]
+    pub last_worker: Option<Option<String>>,
 }
 
 #[derive(Serialize, Deserialize, JsonSchema)]
@@ -180,7 +213,23 @@ pub struct NewLinks {
 
 #[derive(Serialize, JsonSchema)]
 pub struct Seek {
-    pub cursors: Vec<Cursor>,
+    pub cursors: Vec<SeekCursor>,
+}
+
+#[derive(Debug, Clone, Default, Serialize, JsonSchema)]
+pub struct SeekCursor {
+    pub stream: String,
+    /// A cursor needs either an offset or a record.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub offset: Option<String>,
+    /// Only for a JSON stream.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub record: Option<u64>,
+    /// The seek is refused unless this is the present acked_offset.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub expected_offset: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub incarnation: Option<String>,
 }
 
 #[derive(Debug, Clone, Serialize, JsonSchema)]
@@ -241,6 +290,10 @@ pub struct LeaseAck {
     pub lease: String,
     pub acks: Option<Vec<Cursor>>,
     pub done: Option<bool>,
+    /// With done: why the turn has failed. The server keeps the first 512 bytes.
+    pub error: Option<String>,
+    /// With done: the shortest delay before the next wake of the stream, up to an hour.
+    pub retry_after_ms: Option<u64>,
 }
 
 /// The release of a pool's wake.

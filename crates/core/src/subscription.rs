@@ -23,9 +23,9 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 pub(crate) use self::keys::add as add_webhook_key;
-pub use self::links::{Link, LinkPage, LinkType, PageSize};
-pub use self::pool::{LEASES_MAX, is_failing, stall_delay_ms};
-pub use self::position::Position;
+pub use self::links::{Link, LinkPage, LinkStart, LinkType, PageSize};
+pub use self::pool::{LEASES_MAX, TurnFailure, is_failing, stall_delay_ms};
+pub use self::position::{Position, SeekCursor};
 pub use self::progress::{Backlog, Due, SHARED_PERIOD_MS};
 pub use self::retry::{Failure, Retry};
 pub use self::update::Update;
@@ -66,7 +66,7 @@ pub struct Quota {
 /// The operations on a subscription. Tails in them are evidence from the shards of the streams.
 #[derive(Debug, Clone)]
 pub enum Verb {
-    /// `PUT`, with the tails of the linked streams that exist.
+    /// `PUT`, with the first cursors of the linked streams that exist.
     Create(Arc<Definition>, Vec<(StreamId, Offset)>),
     /// `PATCH`.
     Update(Update),

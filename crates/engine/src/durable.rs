@@ -7,7 +7,7 @@ use headwater_core::refusal::Refusal;
 use headwater_storage::allocation_timeout;
 
 use super::EngineError;
-use super::lease::LeaseWaiter;
+use super::read_lease::LeaseWaiter;
 use super::watermark::CommitWaiter;
 
 /// Resolves when all entries that a result depends on are durable.

@@ -31,7 +31,6 @@ mod features;
 mod feed;
 mod fork_holds;
 mod inspect;
-mod lease;
 mod listing;
 mod log;
 mod maintain;
@@ -39,6 +38,7 @@ mod name_index;
 mod outcome;
 mod publish;
 mod purge;
+mod read_lease;
 mod reader;
 mod recovery;
 mod remote;
@@ -80,11 +80,11 @@ pub use feed::{FeedItem, FeedScan, FeedWatch, Feeds};
 pub use fork_holds::{ForkHold, ForkHolds};
 pub use headwater_replication::failover::Preparedness;
 pub use inspect::{BucketNow, BucketSize, Contents, Peeked, StreamNow};
-pub use lease::LeaseWaiter;
 pub use listing::{BucketMetadata, Listing};
 pub use log::Log;
 pub use outcome::{Outcome, PendingOutcome, typed_receipt};
 pub use purge::{PurgePhase, PurgeStatus, Purges};
+pub use read_lease::LeaseWaiter;
 pub use reader::{StreamLookup, StreamWatch};
 pub use recovery::{OpenError, Preparation, PreparationHost, Prepared, StoredShards};
 pub use remote::Remote;
@@ -97,9 +97,9 @@ pub use snapshot_upload::{SnapshotUpload, UploadedSnapshot};
 pub use split::{SplitDriver, SplitPlan, SplitProgress, SplitRequest};
 pub use submit::{LoggedBytes, MultiOutcome, Recording, ReserveMemory, SubmitOptions, Writer};
 pub use subscriptions::{
-    Acknowledged, Delivery, DeliveryCounts, Lease, PoolStats, PoolStream, PoolWake,
-    SubscriptionCounts, SubscriptionLimits, SubscriptionStats, SubscriptionStatus, Subscriptions,
-    Unlocated, WaitingClaim,
+    Acknowledged, Delivery, DeliveryCounts, LastStall, PendingMessages, PoolStats, PoolStream,
+    PoolWake, SubscriptionCounts, SubscriptionLimits, SubscriptionStats, SubscriptionStatus,
+    Subscriptions, Uncounted, Unlocated, WaitingClaim, Wake,
 };
 pub use usage::{MEMORY_WARNING_PERCENT, MemoryQuota, OtherMemory, Quotas, Usage};
 pub use warning_limit::WarningLimit;

@@ -14,7 +14,7 @@ use headwater_storage::{Error, Reader, Store, Use};
 use parking_lot::Mutex;
 use smallvec::SmallVec;
 
-use super::lease::Ownership;
+use super::read_lease::Ownership;
 use super::uncommitted::Uncommitted;
 use super::watermark::{CommitWaiter, DurableWatermark, QueueNo, Readers};
 use super::{Durable, DurableResult, Effect, EngineError, wait_for_disk};

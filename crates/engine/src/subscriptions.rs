@@ -15,8 +15,11 @@ mod failing;
 mod links;
 mod patterns;
 mod pending;
+mod pending_messages;
 mod pool;
+mod pool_lag;
 mod pool_queue;
+mod pool_stalls;
 mod pool_views;
 mod positions;
 mod queue;
@@ -44,11 +47,13 @@ use tokio::sync::Notify;
 pub use self::delivery::Delivery;
 use self::discarded::EndedCursors;
 use self::failing::FailingWebhooks;
-pub use self::links::{Acknowledged, Lease};
+pub use self::links::{Acknowledged, Wake};
 use self::patterns::PatternIndex;
 use self::pending::{FanOut, Pending};
+pub use self::pending_messages::{PendingMessages, Uncounted};
 use self::pool::Pool;
 pub use self::pool::{PoolWake, WaitingClaim};
+pub use self::pool_stalls::LastStall;
 pub use self::pool_views::{PoolStats, PoolStream};
 pub use self::positions::Unlocated;
 use self::queue::DeliveryQueue;
@@ -183,22 +188,22 @@ pub struct SubscriptionCounts {
     pub wake_events: DeliveryCounts,
     /// Leases that pools have begun.
     pub leases: u64,
-    /// Those that have expired.
+    /// Leases that have expired.
     pub expired_leases: u64,
-    /// Those that have ended as stalls.
+    /// Leases that have ended as stalls.
     pub stalls: u64,
     /// Pending bytes that retention has discarded, once for each subscription.
     pub trimmed_bytes: u64,
-    /// The same for streams that were deleted or have expired.
+    /// Pending bytes of streams that were deleted or have expired, once for each subscription.
     pub deleted_bytes: u64,
 }
 
 /// Deliveries of one type.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct DeliveryCounts {
-    /// All of them.
+    /// All deliveries.
     pub attempted: u64,
-    /// Those that have failed.
+    /// The deliveries that have failed.
     pub failed: u64,
 }
 

@@ -27,6 +27,9 @@ const SUBSCRIPTION: &str = "/-/subscriptions/pool/workers";
 const INBOXES: usize = 8;
 const INBOX_PREFIX: &str = "inbox-";
 
+/// Each message of an inbox.
+const WORK: &[u8] = b"work";
+
 /// The shortest lease that the server allows.
 const LEASE_MS: u64 = 1000;
 
@@ -106,7 +109,7 @@ impl Pool {
     }
 
     fn queue_work(&self, client: &mut Client, inbox: usize) -> Attempt {
-        let request = Request::new("POST", inbox_path(inbox)).body("text/plain", b"work".into());
+        let request = Request::new("POST", inbox_path(inbox)).body("text/plain", WORK.into());
         let tail = tail_in(&expect(client, &request, &[200, 204])?)?;
         self.with(inbox, |session| session.queued = session.queued.max(tail));
         Ok(())

@@ -12,9 +12,9 @@ use crate::ids::{BucketId, StreamName};
 use crate::lifetime::rfc3339;
 use crate::split::SplitStep;
 use crate::state::View;
-use crate::subscription::Verb;
+use crate::subscription::{Position, SubscriptionCommand, Verb};
 use crate::values::Split;
-use crate::values::{Destination, SubscriptionConfig};
+use crate::values::{Destination, Subscription, SubscriptionConfig};
 
 /// The most streams that a record names in its details.
 const STREAMS_MAX: usize = 32;
@@ -44,7 +44,7 @@ impl AuditRecord {
                     self.add_key(key);
                 }
             }
-            Command::Subscription(command) => self.add_verb(&command.verb),
+            Command::Subscription(command) => self.add_verb(command, view),
             Command::Split(step) => {
                 if let SplitStep::Begin(split) = &**step {
                     self.add_split(split);
@@ -108,8 +108,9 @@ impl AuditRecord {
         self.add("moved_buckets", ids.collect::<Value>());
     }
 
-    /// Of the URL of a webhook, only host and port are added. The rest can be a secret.
-    fn add_verb(&mut self, verb: &Verb) {
+    /// This adds only the host and port of a webhook's URL, since the rest can be a secret.
+    fn add_verb(&mut self, command: &SubscriptionCommand, view: &View<'_>) {
+        let SubscriptionCommand { name, verb, .. } = command;
         match verb {
             Verb::Create(definition, _) => self.add_subscription(&definition.config),
             Verb::Update(update) => {
@@ -120,10 +121,22 @@ impl AuditRecord {
             }
             Verb::Seek(positions) => {
                 self.add_streams(positions.iter().map(|it| &it.name).collect());
+                let shard = view.shard(name.bucket().shard()).ok();
+                if let Some(subscription) = shard.and_then(|it| it.subscription(name).ok()) {
+                    self.add_cursor_moves(subscription, positions);
+                }
             }
             Verb::Link(streams, _) => self.add_streams(streams.iter().collect()),
             _ => {}
         }
+    }
+
+    /// Adds where each cursor of a seek was and where it goes, in the order of the streams.
+    fn add_cursor_moves(&mut self, subscription: &Subscription, positions: &[Position]) {
+        let named = || positions.iter().take(STREAMS_MAX);
+        let from = named().map(|position| subscription.acked_offset(position).to_string());
+        self.add("from_offsets", from.collect::<Value>());
+        self.add("to_offsets", named().map(|it| it.offset.to_string()).collect::<Value>());
     }
 
     fn add_subscription(&mut self, config: &SubscriptionConfig) {

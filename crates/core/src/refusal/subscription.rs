@@ -4,6 +4,7 @@
 use std::fmt;
 
 use super::Refusal;
+use crate::ids::Offset;
 use crate::invalid::{code, shown};
 use crate::limits::EffectiveLimit;
 
@@ -46,6 +47,13 @@ pub enum SubscriptionRefusal {
         /// The reason, as a clause.
         why: &'static str,
     },
+    /// The `expected_offset` of a seek is not the `acked_offset` of its stream.
+    CursorMismatch {
+        /// The stream, as the client named it.
+        stream: String,
+        /// Its `acked_offset`.
+        acked: Offset,
+    },
     /// The bucket has the maximum number of subscriptions.
     Limit(EffectiveLimit),
     /// The subscriptions of the bucket would have too many links.
@@ -82,6 +90,7 @@ impl SubscriptionRefusal {
             Self::Claimed { .. } => (409, "ALREADY_CLAIMED", "Another worker has the lease"),
             Self::NoPendingWork => (409, "NO_PENDING_WORK", "Nothing is pending"),
             Self::Offset { .. } => (409, code::INVALID_OFFSET, "Invalid request"),
+            Self::CursorMismatch { .. } => (409, "OFFSET_MISMATCH", "The cursor has moved"),
             Self::Limit(_) => (409, "SUBSCRIPTION_LIMIT", "Too many subscriptions"),
             Self::LinkLimit { .. } => (409, "SUBSCRIPTION_LINK_LIMIT", "Too many linked streams"),
             Self::LeaseLimit { .. } => (429, "LEASE_LIMIT", "The pool has too many leases"),
@@ -105,8 +114,9 @@ impl fmt::Display for SubscriptionRefusal {
         match self {
             Self::NotFound => f.write_str("The subscription was never created, or was deleted."),
             Self::Differs => f.write_str(
-                "The subscription exists with another configuration. Change it with PATCH, delete \
-                 it first, or choose another id.",
+                "The subscription exists with another configuration. Send its present values, \
+                 change them with PATCH (headwater subscription update), or choose another id. A \
+                 new pool processes all retained messages again, unless it starts now.",
             ),
             Self::UrlRejected(rule) => write!(f, "The webhook URL is not allowed: {rule}."),
             Self::Immutable(member) => write!(
@@ -145,16 +155,23 @@ impl fmt::Display for SubscriptionRefusal {
                     shown(stream)
                 )
             }
+            Self::CursorMismatch { stream, acked } => write!(
+                f,
+                "The acked_offset of {} is {acked}, not the expected_offset. No cursor was moved. \
+                 Look at the subscription, then decide again.",
+                shown(stream)
+            ),
             Self::Limit(limit) => write!(
                 f,
-                "The bucket has reached its limit of {} subscriptions (max_subscriptions). Delete \
-                 some first.",
+                "The bucket has reached its limit of {} subscriptions (max_subscriptions). Raise \
+                 the limit, or delete unused subscriptions, which discards their cursors.",
                 limit.value
             ),
             Self::LinkLimit { limit } => write!(
                 f,
-                "The subscriptions of a bucket may link {limit} streams. Delete subscriptions or \
-                 streams first."
+                "The subscriptions of a bucket may link {limit} streams. Raise \
+                 --max-subscription-links, or delete unused subscriptions or streams, which \
+                 discards their cursors or messages."
             ),
             Self::LeaseLimit { limit } => {
                 write!(f, "A pool has at most {limit} leases. Claim again when some have ended.")

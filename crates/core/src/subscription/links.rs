@@ -22,6 +22,15 @@ pub enum LinkType {
     Glob,
 }
 
+/// Where the cursors of newly linked streams begin.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum LinkStart {
+    /// At the oldest message in a pool, and at the tail in the other types.
+    Default,
+    /// At the tail.
+    Now,
+}
+
 /// A linked stream, as clients see it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Link {
@@ -214,14 +223,15 @@ impl Subscription {
 }
 
 impl Stream {
-    /// Where a new link puts its cursor: at the tail, or in a pool at the oldest message, since
-    /// queued work would otherwise never run. `None` if it needs no cursor.
-    pub fn first_cursor(&self, config: &SubscriptionConfig) -> Option<Tail> {
+    /// Where a new link puts its cursor: at the tail, or by default in a pool at the oldest message,
+    /// since queued work would otherwise never run. `None` if it needs no cursor.
+    pub fn first_cursor(&self, config: &SubscriptionConfig, start: LinkStart) -> Option<Tail> {
         let tail = self.current_tail()?;
         if !config.is_pool() {
             return Some(tail);
         }
-        Some(Tail { offset: self.retained(), ..tail }).filter(|it| it.offset > Offset::ZERO)
+        let offset = if start == LinkStart::Now { self.tail } else { self.retained() };
+        (offset > Offset::ZERO).then_some(Tail { offset, ..tail })
     }
 
     /// The tail as evidence for a subscription. `None` if the stream is soft-deleted.

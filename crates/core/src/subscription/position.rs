@@ -3,8 +3,20 @@
 use super::{Link, LinkType, Quota};
 use crate::entry::SubscriptionChange as Change;
 use crate::ids::{Offset, StreamName};
+use crate::position::ReadStart;
 use crate::refusal::{Refusal, SubscriptionRefusal};
 use crate::values::{Subscription, Tail};
+
+/// One cursor in the body of a seek.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct SeekCursor {
+    /// The stream.
+    pub name: StreamName,
+    /// The offset or the record to which the cursor moves.
+    pub to: ReadStart,
+    /// `expected_offset`.
+    pub expected: Option<Offset>,
+}
 
 /// An offset in an ack or a seek, with the facts about it.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -17,15 +29,31 @@ pub struct Position {
     pub tail: Option<Tail>,
     /// Whether the offset is inside a retained message of that stream.
     pub is_inside_message: bool,
+    /// The retention boundary of that stream.
+    pub retained: Offset,
+    /// The `acked_offset` that a seek requires.
+    pub expected: Option<Offset>,
 }
 
 impl Position {
+    /// A message boundary in a stream that is not trimmed, without a condition.
+    pub fn new(name: StreamName, offset: Offset, tail: Option<Tail>) -> Self {
+        let (is_inside_message, retained, expected) = Default::default();
+        Self { name, offset, tail, is_inside_message, retained, expected }
+    }
+
     pub(super) fn refusal(&self, why: &'static str) -> Refusal {
         SubscriptionRefusal::Offset { stream: self.name.local().into(), why }.into()
     }
 }
 
 impl Subscription {
+    /// The `acked_offset` that clients see for the stream of `position`.
+    pub(crate) fn acked_offset(&self, position: &Position) -> Offset {
+        let cursor = position.tail.as_ref().and_then(|tail| self.cursors.get(&tail.stream));
+        cursor.copied().unwrap_or_default().max(position.retained)
+    }
+
     /// The link of a stream, if its cursor can be at `position`.
     pub(super) fn link_for(&self, position: &Position) -> Result<Link, Refusal> {
         let link = self.link_of(&position.name, position.tail.as_ref());
@@ -47,7 +75,11 @@ impl Subscription {
     ) -> Result<Vec<Change>, Refusal> {
         let (mut cursors, mut new_links) = (Vec::new(), 0);
         for position in positions {
-            let link = self.link_for(position)?;
+            let (link, acked) = (self.link_for(position)?, self.acked_offset(position));
+            if position.expected.is_some_and(|expected| expected != acked) {
+                let stream = position.name.local().into();
+                return Err(SubscriptionRefusal::CursorMismatch { stream, acked }.into());
+            }
             cursors.extend(link.stream.map(|stream| (stream, position.offset)));
             new_links += usize::from(link.kind == LinkType::Glob && link.acked.is_none());
         }

@@ -22,7 +22,7 @@ const CLAIM_WAIT_MS_MAX: u64 = 3_600_000;
 /// release by a worker that shuts down, another worker takes over at once.
 pub(super) const STALLS_DELAYED: u64 = 2;
 
-/// The longest error that is stored, in bytes.
+/// The longest text of an error that is kept, in bytes.
 const ERROR_BYTES_MAX: usize = 512;
 
 /// What is pending, compared with the beginning of the last wake.
@@ -97,12 +97,12 @@ impl Subscription {
         Change::Progressed(progress)
     }
 
-    /// The change of [`Progress::end_wake`].
+    /// The change that stores the progress after [`Progress::end_wake`].
     pub(super) fn end_wake(&self, stall: Stall, random: u64, now: NodeTime) -> Change {
         self.progressed(|progress| progress.end_wake(stall, random, now))
     }
 
-    /// The change of [`Progress::reset`].
+    /// The change that stores the progress after [`Progress::reset`].
     pub(super) fn reset(&self) -> Change {
         self.progressed(Progress::reset)
     }
@@ -174,7 +174,7 @@ impl Progress {
     pub(super) fn fail_until(&mut self, error: &str, retry_at: NodeTime) {
         self.retry_at = retry_at;
         self.failures += 1;
-        self.error = Some(error[..error.floor_char_boundary(ERROR_BYTES_MAX)].into());
+        self.error = Some(shortened(error).into());
     }
 
     /// Records that the worker has moved a cursor.
@@ -200,6 +200,11 @@ impl Progress {
     pub(super) fn reset(&mut self) {
         *self = Self { generation: self.generation, is_paused: self.is_paused, ..Self::default() };
     }
+}
+
+/// The part of an error's text that is kept.
+pub(super) fn shortened(error: &str) -> &str {
+    &error[..error.floor_char_boundary(ERROR_BYTES_MAX)]
 }
 
 /// The delay after `earlier` delays in a row, with a jitter of 20 % in both directions.

@@ -20,8 +20,8 @@ use crate::ids::NodeTime;
 use crate::state::Now;
 use crate::values::{Progress, Subscription, Tail};
 
-/// The longest `Retry-After` that is honoured, in milliseconds.
-const RETRY_AFTER_MS_MAX: u64 = 3_600_000;
+/// The longest delay that a receiver or a worker can ask for, in milliseconds.
+pub(super) const RETRY_AFTER_MS_MAX: u64 = 3_600_000;
 
 /// A prepared retry is late after a tenth of its lease, but not before this many milliseconds.
 const LATE_MS_MIN: u64 = 1_000;
@@ -36,7 +36,7 @@ pub struct Failure {
 }
 
 impl Failure {
-    /// That of a request which has outlasted its lease.
+    /// The failure of a request that has outlasted its lease.
     pub fn unanswered() -> Self {
         "no response before the end of the lease".into()
     }

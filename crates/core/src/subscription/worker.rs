@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeSet, HashMap};
 
-use super::{Link, LinkType, Position, Quota};
+use super::{Link, LinkType, Position, Quota, TurnFailure};
 use crate::entry::SubscriptionChange as Change;
 use crate::ids::{NodeTime, Offset, StreamId, StreamName};
 use crate::refusal::{Refusal, SubscriptionRefusal};
@@ -27,6 +27,15 @@ pub struct Ack<P = (StreamName, Offset)> {
     pub offsets: Vec<P>,
     /// Whether the wake ends. Otherwise its lease is extended.
     pub done: bool,
+    /// Why the worker of a pool has ended the wake early. It is never stored.
+    pub failure: Option<TurnFailure>,
+}
+
+impl<P> Ack<P> {
+    /// An ack that reports no failure.
+    pub fn new(fence: Fence, offsets: Vec<P>, done: bool) -> Self {
+        Self { fence, offsets, done, failure: None }
+    }
 }
 
 impl Subscription {

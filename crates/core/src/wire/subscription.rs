@@ -1,13 +1,16 @@
 //! Parses the JSON bodies of requests on subscriptions (`protocol.md` §25). Unknown members are
 //! ignored except by `PATCH`, and `null` counts as missing.
 
+mod creation;
 mod pool;
+mod seek;
 
 use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
 
 use serde_json::Value;
 
+pub use self::creation::Creation;
 pub use self::pool::{CLAIM_LIMIT_MAX, WakeBodies};
 use crate::glob::Glob;
 use crate::ids::{BucketId, Offset, StreamName};
@@ -85,7 +88,7 @@ impl SubscriptionBody {
         Unapplied { name, value: self.object[name].clone() }
     }
 
-    /// The body of `PUT`. Its `type` decides which of `webhook` and `wake_stream` is read.
+    /// The configuration in a `PUT`. Its `type` decides which of `webhook` and `wake_stream` is read.
     pub fn config(&self) -> Result<SubscriptionConfig, Refusal> {
         let pattern = self.pattern()?;
         let streams = self.if_present("streams", Self::streams)?.unwrap_or_default();
@@ -223,7 +226,7 @@ impl SubscriptionBody {
 
     fn ack_of(&self, fence: Fence) -> Result<Ack, Refusal> {
         let done = self.optional("done", "true or false", Value::as_bool)?.unwrap_or(false);
-        Ok(Ack { fence, offsets: self.offsets(self.acks()?)?, done })
+        Ok(Ack::new(fence, self.offsets(self.acks()?)?, done))
     }
 
     fn acks(&self) -> Result<Vec<(&str, &str)>, Invalid> {
@@ -243,19 +246,6 @@ impl SubscriptionBody {
         Ok(offsets)
     }
 
-    /// The body of a seek.
-    pub fn cursors(&self) -> Result<Vec<(StreamName, OffsetToken)>, Invalid> {
-        let expected = "a list of 1 to 1000 objects with the strings stream and offset";
-        let cursors = self.required("cursors", expected, |value| {
-            positions(value).filter(|cursors| !cursors.is_empty())
-        })?;
-        let parse = |(stream, offset)| {
-            OffsetToken::check_own_form(offset)?;
-            Ok((stream_name(&self.bucket, stream)?, OffsetToken::parse(offset)?))
-        };
-        cursors.into_iter().map(parse).collect()
-    }
-
     /// The optional member `incarnation` of each object in the list `name`.
     pub fn incarnations(&self, name: &str) -> Result<Vec<Option<String>>, Invalid> {
         let of = |item: &Value| match &item["incarnation"] {
@@ -264,6 +254,11 @@ impl SubscriptionBody {
         };
         let expected = "a list in which each incarnation is a Stream-Incarnation";
         Ok(self.optional(name, expected, |value| list(value, of))?.unwrap_or_default())
+    }
+
+    /// An object inside the body, whose members are read like those of a body.
+    fn nested(&self, value: &Value) -> Option<Self> {
+        value.is_object().then(|| Self { bucket: self.bucket.clone(), object: value.clone() })
     }
 
     /// Whether the member `name` is set to more than an empty value.

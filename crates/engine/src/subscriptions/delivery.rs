@@ -6,7 +6,7 @@ use headwater_core::values::{Destination, Progress, Tail};
 use headwater_core::webhook_url::WebhookUrl;
 
 use super::queue::Slot;
-use super::{Lease, SubscriptionNo, Subscriptions, Tracker};
+use super::{SubscriptionNo, Subscriptions, Tracker, Wake};
 use crate::Durable;
 
 /// A webhook request to send. It must be returned by [`Subscriptions::finish_delivery`].
@@ -14,7 +14,7 @@ pub struct Delivery {
     /// The receiver.
     pub url: WebhookUrl,
     /// The wake.
-    pub lease: Lease,
+    pub wake: Wake,
     /// The request may leave when the wake and all its tails are durable.
     pub durable: Durable,
     /// The beginning of the body of an error response. The sender sets it.
@@ -32,13 +32,13 @@ impl Subscriptions {
             let slots = tracker.limits.deliveries_max;
             let buckets = tracker.usage.buckets_with_shares();
             let (no, slot) = tracker.queue.pop(slots, buckets)?;
-            if let Some((url, lease)) = tracker.begin_webhook(no) {
+            if let Some((url, wake)) = tracker.begin_webhook(no) {
                 let durable = self.log.durable(self.log.store.enqueued());
                 let can_earn_turns = tracker.can_earn_turns(no);
                 tracker.failing.stop_waiting(no);
                 return Some(Delivery {
                     url,
-                    lease,
+                    wake,
                     durable,
                     response: None,
                     no,
@@ -52,18 +52,18 @@ impl Subscriptions {
 
     /// Records the result of a webhook request.
     pub fn finish_delivery(&self, delivery: Delivery, result: Result<WebhookResult, Failure>) {
-        let Delivery { url, lease, response, no, slot, can_earn_turns, .. } = delivery;
+        let Delivery { url, wake, response, no, slot, can_earn_turns, .. } = delivery;
         let tracker = &mut *self.tracker.lock();
         self.signal.notify_one();
         tracker.queue.finish(slot);
         // A lease that is over must end first, while the request still counts as unanswered.
         tracker.advance(no);
         let Some(tracked) = tracker.tracked.get_mut(&no) else { return };
-        tracked.in_flight.take_if(|sent| *sent == lease.fence.generation);
+        tracked.in_flight.take_if(|sent| *sent == wake.fence.generation);
         let has_earned_turns = can_earn_turns && result.is_ok();
         let recorded = match result {
-            Ok(result) => tracker.record_success(no, lease, result),
-            Err(failure) => tracker.record_failure(no, lease.fence, &failure),
+            Ok(result) => tracker.record_success(no, wake, result),
+            Err(failure) => tracker.record_failure(no, wake.fence, &failure),
         };
         // An answer after the end of its lease shows that the receiver cannot take more.
         if has_earned_turns && recorded.is_some() {
@@ -80,13 +80,13 @@ impl Tracker {
     fn record_success(
         &mut self,
         no: SubscriptionNo,
-        lease: Lease,
+        wake: Wake,
         result: WebhookResult,
     ) -> Option<()> {
-        let announced = self.shards.with_subscription(&lease.name, |found| {
+        let announced = self.shards.with_subscription(&wake.name, |found| {
             found.announced.iter().map(|tail| tail.stream).collect::<Vec<_>>()
         });
-        self.submit_own(no, Verb::Delivered(lease.fence, Ok(result)))?;
+        self.submit_own(no, Verb::Delivered(wake.fence, Ok(result)))?;
         if result == WebhookResult::Done {
             self.acknowledged(no, &announced.unwrap_or_default());
         }
@@ -114,7 +114,7 @@ impl Tracker {
 
     /// Begins or continues the wake of a webhook that has left the queue. `None` if it is no longer
     /// due.
-    fn begin_webhook(&mut self, no: SubscriptionNo) -> Option<(WebhookUrl, Lease)> {
+    fn begin_webhook(&mut self, no: SubscriptionNo) -> Option<(WebhookUrl, Wake)> {
         let name = self.tracked.get(&no)?.name.clone();
         let undelivered = self.shards.with_subscription(&name, |found| {
             found.progress.wake.as_ref().filter(|wake| !wake.is_delivered)?;
@@ -134,15 +134,15 @@ impl Tracker {
         let due = self
             .shards
             .with_subscription(&name, |it| it.due(Backlog::Empty, false, self.clock.now()));
-        let lease = self.lease(no).filter(|_| due == Ok(Due::Deliver))?;
+        let wake = self.leased_wake(no).filter(|_| due == Ok(Due::Deliver))?;
         let tracked = self.tracked.get_mut(&no)?;
         let Destination::Webhook(url) = &tracked.definition.config.destination else { return None };
         if retried.is_none() {
             tracked.pending.note_lease();
         }
-        tracked.in_flight = Some(lease.fence.generation);
+        tracked.in_flight = Some(wake.fence.generation);
         self.counts.webhooks.attempted += 1;
-        Some((url.clone(), lease))
+        Some((url.clone(), wake))
     }
 
     /// Begins a pull-wake, and appends its event in the same group of entries.
@@ -179,12 +179,12 @@ impl Tracker {
 
     /// The wake for the worker that has its lease. What it reports as discarded is counted now,
     /// since the ack can arrive before the change of the trim.
-    pub(super) fn lease(&mut self, no: SubscriptionNo) -> Option<Lease> {
-        let lease = self.shards.lease(&self.tracked.get(&no)?.name)?;
-        for id in lease.links.iter().filter_map(|link| link.discarded().and(link.stream)) {
+    pub(super) fn leased_wake(&mut self, no: SubscriptionNo) -> Option<Wake> {
+        let wake = self.shards.leased_wake(&self.tracked.get(&no)?.name)?;
+        for id in wake.links.iter().filter_map(|link| link.discarded().and(link.stream)) {
             self.check(no, id);
         }
-        Some(lease)
+        Some(wake)
     }
 
     /// Counts and logs a failed delivery.

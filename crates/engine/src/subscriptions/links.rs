@@ -15,14 +15,14 @@ const ALL_LINKS_MAX: usize = 100;
 
 /// A wake as its worker gets it.
 #[derive(Debug, Clone)]
-pub struct Lease {
+pub struct Wake {
     /// The subscription.
     pub name: SubscriptionName,
     /// Its definition.
     pub definition: Arc<Definition>,
     /// The wake.
     pub fence: Fence,
-    /// In the order of their names, unless an expired lease has changed that of the pending ones.
+    /// Its streams, sorted by name unless an expired lease has reordered the pending ones.
     pub links: Vec<Link>,
 }
 
@@ -54,11 +54,11 @@ impl Shards {
     }
 
     /// The wake of a subscription, if a worker has its lease.
-    pub(super) fn lease(&self, name: &SubscriptionName) -> Option<Lease> {
+    pub(super) fn leased_wake(&self, name: &SubscriptionName) -> Option<Wake> {
         let mut others = self.idle_links(name);
         // Any other offset must be an announced one, which belongs to one incarnation.
         others.retain(|link| link.tail == Offset::ZERO);
-        let lease = self.with_subscription(name, |found| {
+        let wake = self.with_subscription(name, |found| {
             let Progress { generation, wake, .. } = &found.progress;
             let wake = wake.as_ref().filter(|wake| wake.lease_until.is_some())?;
             let announced = found.announced.iter().filter_map(|tail| found.link_at(tail));
@@ -69,16 +69,16 @@ impl Shards {
                     found.announced.iter().map(|tail| &tail.name).zip(0..).collect();
                 links.sort_by_key(|link| places.get(&link.name).copied().unwrap_or(usize::MAX));
             }
-            Some(Lease {
+            Some(Wake {
                 name: name.clone(),
                 definition: Arc::clone(&found.definition),
                 fence: Fence { wake_id: wake.id.to_string(), generation: *generation },
                 links,
             })
         });
-        let lease = lease.ok()??;
-        let links = lease.links.into_iter().map(|link| self.with_retention(link)).collect();
-        Some(Lease { links, ..lease })
+        let wake = wake.ok()??;
+        let links = wake.links.into_iter().map(|link| self.with_retention(link)).collect();
+        Some(Wake { links, ..wake })
     }
 
     /// The links without pending messages that a wake lists.

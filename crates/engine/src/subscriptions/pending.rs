@@ -31,7 +31,7 @@ const OVER_LIMIT_REST_MS: u64 = 10_000;
 #[derive(Default)]
 pub(super) struct Pending {
     streams: BTreeMap<StreamId, PendingStream>,
-    /// Those that no wake has announced yet. They do not wait for the delay after stalls.
+    /// The streams that no wake has announced yet. They do not wait for the delay after stalls.
     unannounced: BTreeSet<StreamId>,
     /// What has changed since the last wake began.
     change: Backlog,
@@ -49,6 +49,8 @@ struct PendingStream {
     is_new_link: bool,
     /// The messages before this offset are acknowledged, or were counted as discarded.
     from: Offset,
+    /// When the stream has become pending, or in a pool has last reached the tail of a wake.
+    since: NodeTime,
 }
 
 impl Pending {
@@ -77,6 +79,11 @@ impl Pending {
 
     pub(super) fn contains(&self, id: StreamId) -> bool {
         self.streams.contains_key(&id)
+    }
+
+    /// See [`PendingStream::since`].
+    pub(super) fn since_mut(&mut self, id: StreamId) -> Option<&mut NodeTime> {
+        self.streams.get_mut(&id).map(|stream| &mut stream.since)
     }
 
     pub(super) fn new_links(&self) -> usize {
@@ -331,8 +338,9 @@ impl Tracker {
         *links = *links + usize::from(is_new_link) - usize::from(was_new_link);
         self.usage.other_memory.change_new_links(was_new_link.into(), is_new_link.into());
         let (cursor, retained) = (link.acked.unwrap_or(trimmed.start), trimmed.end);
-        let before =
-            pending.streams.insert(id, PendingStream { is_new_link, from: cursor.max(retained) });
+        let since = pending.streams.get(&id).map_or(written.since, |stream| stream.since);
+        let stream = PendingStream { is_new_link, from: cursor.max(retained), since };
+        let before = pending.streams.insert(id, stream);
         let is_pull_wake = definition.config.wake_stream().is_some();
         let is_pool = definition.config.is_pool();
         if before.is_none() && !is_pool && !(is_pull_wake && self.wake_streams.contains(&link.name))
@@ -364,8 +372,7 @@ impl Tracker {
         let Tracked { name, pending, pool, .. } = self.tracked.get_mut(&no)?;
         let removed = pending.streams.remove(&id)?;
         if let Some(pool) = pool {
-            pool.queue.remove(id);
-            pool.queue.forget_stalls(id);
+            pool.forget(id);
         }
         pending.unannounced.remove(&id);
         self.buckets.get_mut(name.bucket())?.links -= usize::from(removed.is_new_link);
@@ -414,7 +421,7 @@ impl Tracker {
         for id in streams {
             self.check(no, *id);
             if let Some(pool) = self.pool(no) {
-                pool.queue.forget_stalls(*id);
+                pool.forget_stalls(*id);
             }
         }
         if let Some(tracked) = self.tracked.get_mut(&no).filter(|_| !streams.is_empty()) {

@@ -4,23 +4,43 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use headwater_core::ids::{NodeTime, StreamId, StreamName, SubscriptionName};
+use headwater_core::ids::{NodeTime, Offset, StreamId, StreamName, SubscriptionName};
 use headwater_core::refusal::{Refusal, SubscriptionRefusal};
-use headwater_core::subscription::{Ack, Position, Verb, stall_delay_ms};
-use headwater_core::values::{LeaseName, Stall, StreamLease, Subscription, WakeId};
+use headwater_core::subscription::{Ack, Position, TurnFailure, Verb, stall_delay_ms};
+use headwater_core::values::{LeaseName, StreamLease, Subscription, WakeId};
 
-use super::links::{Acknowledged, Lease};
+use super::links::{Acknowledged, Wake};
+use super::pool_lag::Lags;
 use super::pool_queue::{Claims, Place, PoolQueue};
-use super::{SubscriptionNo, Subscriptions, Tracker};
+use super::pool_stalls::{LastStall, Stalls};
+use super::{SubscriptionNo, Subscriptions, Tracked, Tracker};
 use crate::timers::Timers;
 use crate::{DurableResult, EngineError, Usage};
 
 /// The most leases that one entry ends at their deadlines.
 const EXPIRIES_A_STEP: usize = 256;
 
+/// The `last_error` of a stream after an expiry.
+const EXPIRY_ERROR: &str = "its last lease has expired";
+
+/// How a lease has ended.
+#[derive(Clone, Copy)]
+pub(super) enum LeaseEnd<'a> {
+    /// A release or a seek has ended it, which is never a stall.
+    Released,
+    /// The worker has sent `done`. That is a stall if the cursor has not moved.
+    Done,
+    /// The worker has sent `done` with a failure. That is a stall even after progress.
+    Failed(&'a TurnFailure),
+    /// Its deadline has passed. That is a stall even after progress.
+    Expired,
+}
+
 /// The derived state of a pool.
 pub(super) struct Pool {
     pub(super) queue: PoolQueue,
+    pub(super) stalls: Stalls,
+    pub(super) lags: Lags,
     /// The end of each lease, by its generation.
     pub(super) deadlines: Timers<u64, NodeTime>,
 }
@@ -28,9 +48,9 @@ pub(super) struct Pool {
 /// The wake of one stream as its worker gets it.
 #[derive(Debug, Clone)]
 pub struct PoolWake {
-    /// It has one link.
-    pub wake: Lease,
-    /// For `Stream-Lease`.
+    /// The wake, which has one link.
+    pub wake: Wake,
+    /// The name of its lease, for `Stream-Lease`.
     pub lease: LeaseName,
     /// 1 plus the stalls since the cursor has moved.
     pub attempt: u64,
@@ -67,8 +87,32 @@ impl Pool {
             for lease in stored.leases.all() {
                 deadlines.set(lease.generation, now.plus(lease.ttl_ms));
             }
-            Self { queue: PoolQueue::new(Arc::clone(usage)), deadlines }
+            Self {
+                queue: PoolQueue::new(Arc::clone(usage)),
+                stalls: Stalls::new(Arc::clone(usage)),
+                lags: Lags::new(Arc::clone(usage)),
+                deadlines,
+            }
         })
+    }
+
+    /// Forgets the stalls of a stream whose cursor has moved, and ends its delay.
+    pub(super) fn forget_stalls(&mut self, id: StreamId) {
+        if self.stalls.forget(id) {
+            self.queue.end_delay(id);
+        }
+    }
+
+    /// Forgets a stream that is no longer pending.
+    pub(super) fn forget(&mut self, id: StreamId) {
+        self.queue.remove(id);
+        self.stalls.forget(id);
+        self.lags.forget(id);
+    }
+
+    /// Since when the first stream has been waiting for a lease, or lagging.
+    pub(super) fn pending_since(&self) -> Option<NodeTime> {
+        self.queue.waiting_since().into_iter().chain(self.lags.since()).min()
     }
 }
 
@@ -103,7 +147,7 @@ impl Subscriptions {
         name: &SubscriptionName,
         acks: &[Ack<Position>],
     ) -> Result<DurableResult<Vec<Result<Acknowledged, Refusal>>>, EngineError> {
-        let results = self.tracker.lock().apply_acks(name, acks, Some(Stall::Released))?;
+        let results = self.tracker.lock().apply_acks(name, acks, LeaseEnd::Done)?;
         Ok(self.log.after_whole_log(results))
     }
 
@@ -114,8 +158,16 @@ impl Subscriptions {
         name: &SubscriptionName,
         releases: &[Ack<Position>],
     ) -> Result<DurableResult<Vec<Result<Acknowledged, Refusal>>>, EngineError> {
-        let results = self.tracker.lock().apply_acks(name, releases, None)?;
+        let results = self.tracker.lock().apply_acks(name, releases, LeaseEnd::Released)?;
         Ok(self.log.after_whole_log(results))
+    }
+
+    /// Forgets the errors that workers have reported, since they can quote messages that are being
+    /// erased.
+    pub(crate) fn forget_errors(&self) {
+        for pool in self.tracker.lock().tracked.values_mut().filter_map(|it| it.pool.as_mut()) {
+            pool.stalls.forget_errors();
+        }
     }
 }
 
@@ -219,18 +271,18 @@ impl Tracker {
         pool.queue.remove(lease.tail.stream);
         pool.deadlines.set(lease.generation, lease.since.plus(lease.ttl_ms));
         Some(PoolWake {
-            attempt: pool.queue.attempt(lease.tail.stream),
+            attempt: pool.stalls.attempt(lease.tail.stream),
             lease: LeaseName { pool: name.clone(), generation: lease.generation, id },
-            wake: Lease { name, definition, fence: lease.fence(), links: vec![link] },
+            wake: Wake { name, definition, fence: lease.fence(), links: vec![link] },
         })
     }
 
-    /// `stall` is what an end without progress counts as.
+    /// `end` is how the leases end whose acks are `done` and report no failure.
     fn apply_acks(
         &mut self,
         name: &SubscriptionName,
         acks: &[Ack<Position>],
-        stall: Option<Stall>,
+        end: LeaseEnd<'_>,
     ) -> Result<Result<Vec<Result<Acknowledged, Refusal>>, Refusal>, EngineError> {
         let check = |pool: &Subscription| acks.iter().map(|it| AcceptedAck::of(it, pool)).collect();
         let found = self.number(name).and_then(|no| Some((no, self.with_stored(no, check)?)));
@@ -253,7 +305,8 @@ impl Tracker {
             if moves_cursor {
                 self.acknowledged(no, &[lease.tail.stream]);
             }
-            let next_wake = ack.done && self.note_lease_end(no, &lease, stall).is_some();
+            let end = ack.failure.as_ref().map_or(end, LeaseEnd::Failed);
+            let next_wake = ack.done && self.note_lease_end(no, &lease, end).is_some();
             Ok(Acknowledged { next_wake, skipped })
         });
         let results = results.collect();
@@ -267,7 +320,7 @@ impl Tracker {
         &mut self,
         no: SubscriptionNo,
         lease: &StreamLease,
-        stall: Option<Stall>,
+        end: LeaseEnd<'_>,
     ) -> Option<StreamId> {
         self.pool(no)?.deadlines.cancel(lease.generation);
         let stream = self.shards.tail_named(&lease.tail.name)?.stream;
@@ -275,17 +328,56 @@ impl Tracker {
         if !self.tracked.get(&no)?.pending.contains(stream) {
             return None;
         }
-        let is_stuck =
-            stream == lease.tail.stream && !self.with_stored(no, |it| it.has_moved(lease))?;
         let (since, mut until) = (self.clock.now().node, None);
-        if let Some(stall) = stall.filter(|_| is_stuck) {
-            self.counts.stalls += 1;
-            let stalls = self.pool(no)?.queue.note_stall(stream, &lease.tail.name, stall);
-            until = stall_delay_ms(stalls, self.random()).map(|ms| since.plus(ms));
+        if stream == lease.tail.stream {
+            let cursor = self.with_stored(no, |pool| pool.cursors.get(&stream).copied())?;
+            self.note_lag(no, lease, cursor.unwrap_or_default(), since);
+            let has_moved = cursor != lease.acked;
+            until = self.note_stall(no, lease, end, has_moved).map(|ms| since.plus(ms));
         }
         let place = Place { since, lsn: self.log.store.enqueued(), stream };
         self.pool(no)?.queue.add(place, until);
         Some(stream)
+    }
+
+    /// Records whether a turn that has left its stream pending has reached the tail of its wake.
+    fn note_lag(
+        &mut self,
+        no: SubscriptionNo,
+        lease: &StreamLease,
+        cursor: Offset,
+        now: NodeTime,
+    ) -> Option<()> {
+        let Tracked { pending, pool, .. } = self.tracked.get_mut(&no)?;
+        let (lags, since) = (&mut pool.as_mut()?.lags, pending.since_mut(lease.tail.stream)?);
+        if cursor < lease.tail.offset {
+            lags.note(lease, cursor, *since);
+        } else {
+            lags.forget(lease.tail.stream);
+            *since = now;
+        }
+        Some(())
+    }
+
+    /// Counts the end of a lease if it is a stall. Returns the delay of its stream in milliseconds,
+    /// if it gets one.
+    fn note_stall(
+        &mut self,
+        no: SubscriptionNo,
+        lease: &StreamLease,
+        end: LeaseEnd<'_>,
+        has_moved: bool,
+    ) -> Option<u64> {
+        let (error, asked_ms) = match end {
+            LeaseEnd::Failed(failure) => (failure.error.clone(), failure.retry_after_ms),
+            LeaseEnd::Expired => (Some(EXPIRY_ERROR.into()), None),
+            LeaseEnd::Done if !has_moved => (None, None),
+            LeaseEnd::Done | LeaseEnd::Released => return None,
+        };
+        self.counts.stalls += 1;
+        let last = LastStall { worker: Arc::clone(&lease.holder), error };
+        let stalls = self.pool(no)?.stalls.note(lease.tail.stream, &lease.tail.name, last);
+        stall_delay_ms(stalls, self.random()).max(asked_ms)
     }
 
     /// Ends the leases and delays that are over, and sets the timer for the next ones.
@@ -304,10 +396,10 @@ impl Tracker {
             }
             for lease in &leases {
                 self.counts.expired_leases += 1;
-                self.note_lease_end(no, lease, Some(Stall::LeaseExpired));
+                self.note_lease_end(no, lease, LeaseEnd::Expired);
             }
         }
-        let Pool { queue, deadlines } = self.pool(no)?;
+        let Pool { queue, deadlines, .. } = self.pool(no)?;
         if queue.ready_count() > 0 {
             queue.claims.turn.notify_one();
         }

@@ -7,13 +7,11 @@
 //!              └───── (delayed) ◄─────┘
 //! ```
 
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use headwater_core::ids::{Lsn, NodeTime, StreamId, StreamName};
-use headwater_core::subscription::is_failing;
-use headwater_core::values::Stall;
+use headwater_core::ids::{Lsn, NodeTime, StreamId};
 use headwater_format::hash::IdHash;
 use tokio::sync::Notify;
 
@@ -26,12 +24,6 @@ pub(super) struct Place {
     pub(super) since: NodeTime,
     pub(super) lsn: Lsn,
     pub(super) stream: StreamId,
-}
-
-/// The wakes of a stream that have ended without moving its cursor.
-pub(super) struct Stalls {
-    pub(super) name: StreamName,
-    pub(super) count: u64,
 }
 
 /// The claims that wait for the streams of one pool. One of them is woken at a time, and it wakes
@@ -48,10 +40,6 @@ pub(super) struct PoolQueue {
     ready: BTreeSet<Place>,
     delayed: BTreeSet<Place>,
     delay_ends: Timers<StreamId, NodeTime>,
-    /// Also those of leased streams.
-    stalls: HashMap<StreamId, Stalls, IdHash>,
-    /// The streams with repeated stalls, and how the last wake of each has ended.
-    failing: BTreeMap<StreamId, Stall>,
     pub(super) claims: Arc<Claims>,
     usage: Arc<Usage>,
 }
@@ -63,8 +51,6 @@ impl PoolQueue {
             ready: BTreeSet::new(),
             delayed: BTreeSet::new(),
             delay_ends: Timers::default(),
-            stalls: HashMap::default(),
-            failing: BTreeMap::new(),
             claims: Arc::default(),
             usage,
         }
@@ -84,7 +70,7 @@ impl PoolQueue {
         }
     }
 
-    /// Takes a stream out of the queue. It keeps its stalls.
+    /// Takes a stream out of the queue.
     pub(super) fn remove(&mut self, id: StreamId) {
         let Some(place) = self.places.remove(&id) else { return };
         self.usage.other_memory.change_queued_streams(1, 0);
@@ -111,44 +97,6 @@ impl PoolQueue {
         firsts.map(|place| place.since).min()
     }
 
-    /// Counts a stall, and returns the number of those in a row.
-    pub(super) fn note_stall(&mut self, id: StreamId, name: &StreamName, stall: Stall) -> u64 {
-        let stalls = self.stalls.entry(id).or_insert(Stalls { name: name.clone(), count: 0 });
-        stalls.count += 1;
-        if is_failing(stalls.count) {
-            self.failing.insert(id, stall);
-        }
-        stalls.count
-    }
-
-    /// Forgets the stalls of a stream, and ends its delay.
-    pub(super) fn forget_stalls(&mut self, id: StreamId) {
-        if self.stalls.remove(&id).is_some() {
-            self.failing.remove(&id);
-            self.end_delay(id);
-        }
-    }
-
-    /// The number of the current or next wake of a stream since its cursor has moved.
-    pub(super) fn attempt(&self, id: StreamId) -> u64 {
-        self.stalls.get(&id).map_or(0, |stalls| stalls.count) + 1
-    }
-
-    /// The names of the streams with stalls, in any order.
-    pub(super) fn stalled_names(&self) -> impl Iterator<Item = &StreamName> {
-        self.stalls.values().map(|stalls| &stalls.name)
-    }
-
-    pub(super) fn failing_count(&self) -> usize {
-        self.failing.len()
-    }
-
-    /// One of the failing streams.
-    pub(super) fn first_failing(&self) -> Option<(&Stalls, Stall)> {
-        let (id, last) = self.failing.first_key_value()?;
-        Some((self.stalls.get(id)?, *last))
-    }
-
     pub(super) fn next_delay_end(&self) -> Option<NodeTime> {
         self.delay_ends.next()
     }
@@ -160,7 +108,7 @@ impl PoolQueue {
         }
     }
 
-    fn end_delay(&mut self, id: StreamId) {
+    pub(super) fn end_delay(&mut self, id: StreamId) {
         if let Some(place) = self.places.get(&id).copied() {
             self.add(place, None);
         }

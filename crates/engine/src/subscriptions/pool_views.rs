@@ -7,9 +7,9 @@ use std::sync::atomic::Ordering;
 use headwater_core::ids::{NodeTime, Offset, StreamName, SubscriptionName};
 use headwater_core::refusal::Refusal;
 use headwater_core::subscription::{Link, LinkType};
-use headwater_core::values::{Stall, Subscription};
+use headwater_core::values::Subscription;
 
-use super::pool_queue::PoolQueue;
+use super::pool_stalls::{LastStall, Stalls};
 use super::{Subscriptions, Tracker};
 
 /// The state of one stream in a pool.
@@ -19,6 +19,8 @@ pub struct PoolStream {
     pub holder: Option<(Arc<str>, NodeTime)>,
     /// See [`super::PoolWake::attempt`].
     pub attempt: u64,
+    /// How its last stall since the cursor has moved has ended, if that is still known.
+    pub last_stall: Option<LastStall>,
 }
 
 /// The values of the metrics, for all pools.
@@ -40,10 +42,11 @@ impl Subscriptions {
     /// The state of each of `links` in a pool.
     pub fn pool_streams_now(&self, name: &SubscriptionName, links: &[Link]) -> Vec<PoolStream> {
         let tracker = self.tracker.lock();
-        let Some(queue) = tracker.queue_of(name) else { return Vec::new() };
+        let Some(stalls) = tracker.stalls_of(name) else { return Vec::new() };
         let of = |pool: &Subscription, link: &Link| PoolStream {
             holder: pool.leases.of(&link.name).map(|it| (Arc::clone(&it.holder), it.since)),
-            attempt: link.stream.map_or(1, |id| queue.attempt(id)),
+            attempt: link.stream.map_or(1, |id| stalls.attempt(id)),
+            last_stall: link.stream.and_then(|id| stalls.last(id)).cloned(),
         };
         let all = |pool: &Subscription| links.iter().map(|link| of(pool, link)).collect();
         self.shards.with_subscription(name, all).unwrap_or_default()
@@ -62,7 +65,7 @@ impl Subscriptions {
         let mut names: BTreeSet<StreamName> = self.shards.with_subscription(name, |pool| {
             pool.leases.names_after(&start).take(limit).cloned().collect()
         })?;
-        let stalled = tracker.queue_of(name).into_iter().flat_map(PoolQueue::stalled_names);
+        let stalled = tracker.stalls_of(name).into_iter().flat_map(Stalls::names);
         for stream in stalled.filter(|stream| stream.local() > after) {
             names.insert(stream.clone());
             if names.len() > limit {
@@ -84,8 +87,8 @@ impl Subscriptions {
 }
 
 impl Tracker {
-    fn queue_of(&self, name: &SubscriptionName) -> Option<&PoolQueue> {
-        Some(&self.tracked.get(&self.number(name)?)?.pool.as_ref()?.queue)
+    fn stalls_of(&self, name: &SubscriptionName) -> Option<&Stalls> {
+        Some(&self.tracked.get(&self.number(name)?)?.pool.as_ref()?.stalls)
     }
 
     pub(super) fn pool_stats(&self) -> PoolStats {
@@ -98,26 +101,11 @@ impl Tracker {
             stats.oldest_lease_ms = stats.oldest_lease_ms.max(age_ms);
             stats.leases += pool.deadlines.len();
             stats.ready_streams += if tracked.is_paused { 0 } else { pool.queue.ready_count() };
-            stats.failing_streams += pool.queue.failing_count();
+            stats.failing_streams += pool.stalls.failing_count();
             stats.waiting_claims += pool.queue.claims.count.load(Ordering::Relaxed);
         }
         stats
     }
-}
-
-/// The text of `last_error`, if a stream is failing.
-pub(super) fn describe_failing(queue: &PoolQueue) -> Option<String> {
-    let (stalls, last) = queue.first_failing()?;
-    let (stream, count) = (stalls.name.local(), stalls.count);
-    let how = match last {
-        Stall::LeaseExpired => "its last lease has expired",
-        _ => "its last worker has acknowledged nothing",
-    };
-    let others = match queue.failing_count() {
-        1 => String::new(),
-        all => format!(" ({all} streams are failing)"),
-    };
-    Some(format!("the stream \"{stream}\" has failed {count} times in a row: {how}{others}"))
 }
 
 fn missing(name: StreamName) -> Link {

@@ -1,25 +1,34 @@
-//! Collects the facts about the offsets of an ack or a seek. Most offsets are tails, which need
-//! neither a wait for the log nor a lookup in storage.
+//! Collects the facts about the offsets of an ack or a seek. An offset at a tail needs neither a wait
+//! for the log nor a lookup in storage.
 
 use std::collections::HashSet;
 
-use headwater_core::ids::{Lsn, Offset, StreamName, SubscriptionName};
-use headwater_core::position::{OffsetToken, ReadStart};
+use headwater_core::ids::{Lsn, Offset, Record, StreamName, SubscriptionName};
 use headwater_core::refusal::Refusal;
 use headwater_core::state::Stream;
 use headwater_core::stream::read::{Start, StreamMetadata};
-use headwater_core::subscription::Position;
+use headwater_core::subscription::{Position, SeekCursor};
 use headwater_storage::Error;
 
 use super::Subscriptions;
 use crate::DurableResult;
 
-/// Offsets that [`Subscriptions::locate`] turns into positions.
+/// Offsets and records that [`Subscriptions::locate`] turns into positions.
 #[derive(Debug, Clone, Default)]
 pub struct Unlocated {
     positions: Vec<Position>,
-    /// The positions that may be inside a message, each with its stream.
-    lookups: Vec<(usize, StreamMetadata)>,
+    lookups: Vec<Lookup>,
+}
+
+/// A question to storage about one position.
+#[derive(Debug, Clone)]
+struct Lookup {
+    /// The index of the position.
+    at: usize,
+    stream: StreamMetadata,
+    /// The record whose offset is wanted. Without one, the question is whether the offset of the
+    /// position is inside a message.
+    record: Option<Record>,
 }
 
 impl Unlocated {
@@ -28,19 +37,25 @@ impl Unlocated {
         !self.lookups.is_empty()
     }
 
-    /// `is_boundary` says that the offset is known to be a message boundary of the stream.
-    fn add(
-        &mut self,
-        name: &StreamName,
-        offset: Offset,
-        stream: Option<&Stream>,
-        is_boundary: bool,
-    ) {
-        let is_unknown = |it: &&Stream| !is_boundary && it.retained() < offset && offset < it.tail;
-        self.lookups
-            .extend(stream.filter(is_unknown).map(|it| (self.positions.len(), it.metadata())));
-        let (name, tail) = (name.clone(), stream.and_then(Stream::current_tail));
-        self.positions.push(Position { name, offset, tail, is_inside_message: false });
+    fn add_lookup(&mut self, stream: StreamMetadata, record: Option<Record>) {
+        self.lookups.push(Lookup { at: self.positions.len() - 1, stream, record });
+    }
+
+    fn add_cursor(&mut self, cursor: &SeekCursor, stream: &Stream) -> Result<(), Refusal> {
+        let metadata = stream.metadata();
+        let (offset, record) = match metadata.start(Some(&cursor.to))? {
+            Start::At(offset) => (offset, None),
+            Start::Now => (stream.tail, None),
+            Start::Record(record) if record == metadata.first => (stream.retained(), None),
+            Start::Record(record) => (stream.tail, Some(record).filter(|it| *it < metadata.next)),
+            Start::Beyond(_) => (Offset(u64::MAX), None),
+        };
+        let position = position(&cursor.name, offset, Some(stream));
+        self.positions.push(Position { expected: cursor.expected, ..position });
+        if record.is_some() || is_inside(stream, offset) {
+            self.add_lookup(metadata, record);
+        }
+        Ok(())
     }
 }
 
@@ -60,25 +75,23 @@ impl Subscriptions {
         for (name, offset) in offsets {
             let shard = self.shards.get(name.shard());
             let stream = shard.state.find(name).filter(|stream| !stream.is_soft_deleted());
-            let is_boundary = stream.is_some_and(|it| announced.contains(&(it.id, *offset)));
-            unlocated.add(name, *offset, stream, is_boundary);
+            unlocated.positions.push(position(name, *offset, stream));
+            if let Some(stream) = stream
+                && is_inside(stream, *offset)
+                && !announced.contains(&(stream.id, *offset))
+            {
+                unlocated.add_lookup(stream.metadata(), None);
+            }
         }
         self.when_stored(unlocated)
     }
 
     /// Finds the streams of a seek. A cursor can be set to where a read can begin.
-    pub fn prepare_seek(&self, cursors: &[(StreamName, OffsetToken)]) -> DurableResult<Unlocated> {
+    pub fn prepare_seek(&self, cursors: &[SeekCursor]) -> DurableResult<Unlocated> {
         let mut unlocated = Unlocated::default();
-        let added = cursors.iter().try_for_each(|(name, token)| -> Result<(), Refusal> {
-            let shard = self.shards.get(name.shard());
-            let stream = shard.state.live(name, self.clock.now())?;
-            let offset = match stream.metadata().start(Some(&ReadStart::Offset(token.clone())))? {
-                Start::At(offset) => offset,
-                Start::Now => stream.tail,
-                Start::Beyond(_) | Start::Record(_) => Offset(u64::MAX),
-            };
-            unlocated.add(name, offset, Some(stream), false);
-            Ok(())
+        let added = cursors.iter().try_for_each(|cursor| {
+            let shard = self.shards.get(cursor.name.shard());
+            unlocated.add_cursor(cursor, shard.state.live(&cursor.name, self.clock.now())?)
         });
         match added {
             Ok(()) => self.when_stored(unlocated),
@@ -86,25 +99,64 @@ impl Subscriptions {
         }
     }
 
-    /// Storage finds only durable messages.
+    /// Storage finds only durable messages. A turn that ends early acknowledges such a message, and
+    /// must not wait for the newest write of its stream, which would cost a further commit.
     fn when_stored(&self, unlocated: Unlocated) -> DurableResult<Unlocated> {
-        let lsn = unlocated.lookups.iter().map(|(_, stream)| stream.lsn).max();
-        self.log.when_durable(Ok(unlocated), lsn.unwrap_or(Lsn::ZERO))
+        let needed = unlocated.lookups.iter().map(|Lookup { at, stream, .. }| {
+            match self.log.store.durable_end(stream.id) {
+                (lsn, Some(end)) if unlocated.positions[*at].offset < end.offset => {
+                    lsn.min(stream.lsn)
+                }
+                _ => stream.lsn,
+            }
+        });
+        let lsn = needed.max().unwrap_or(Lsn::ZERO);
+        self.log.when_durable(Ok(unlocated), lsn)
     }
 
-    /// Looks up whether the offsets are inside messages.
+    /// Looks up the offsets of records, and whether the other offsets are inside messages.
     pub fn locate(&self, unlocated: Unlocated) -> Result<Vec<Position>, Error> {
         let Unlocated { mut positions, lookups } = unlocated;
-        for (at, stream) in lookups {
+        for Lookup { at, stream, record } in lookups {
             let position = &mut positions[at];
-            position.is_inside_message = match self.log.record_at(&stream, position.offset) {
-                Ok(record) => record.is_none(),
-                Err(error) if self.shards.readable_from(stream.id) < position.offset => {
-                    return Err(error);
+            match record {
+                Some(record) => position.offset = self.start_of(&stream, record)?,
+                None => {
+                    position.is_inside_message = self.is_in_message(&stream, position.offset)?
                 }
-                Err(_discarded_meanwhile) => false,
-            };
+            }
         }
         Ok(positions)
     }
+
+    /// For a record that was discarded meanwhile, this is an offset before it. Workers then get the
+    /// same messages, after a gap.
+    fn start_of(&self, stream: &StreamMetadata, record: Record) -> Result<Offset, Error> {
+        let is_retained = || self.shards.with_stream(stream.id, |it| it.first() <= record);
+        match self.log.start_of(stream, record) {
+            Err(_) if is_retained() != Some(true) => Ok(stream.retained),
+            found => found,
+        }
+    }
+
+    fn is_in_message(&self, stream: &StreamMetadata, offset: Offset) -> Result<bool, Error> {
+        match self.log.record_at(stream, offset) {
+            Ok(record) => Ok(record.is_none()),
+            Err(error) if self.shards.readable_from(stream.id) < offset => Err(error),
+            Err(_discarded_meanwhile) => Ok(false),
+        }
+    }
+}
+
+fn position(name: &StreamName, offset: Offset, stream: Option<&Stream>) -> Position {
+    let retained = stream.map_or(Offset::ZERO, Stream::retained);
+    Position {
+        retained,
+        ..Position::new(name.clone(), offset, stream.and_then(Stream::current_tail))
+    }
+}
+
+/// Whether an offset lies between the ends of a stream, where it may be inside a message.
+fn is_inside(stream: &Stream, offset: Offset) -> bool {
+    stream.retained() < offset && offset < stream.tail
 }

@@ -7,12 +7,15 @@ use std::sync::Arc;
 use headwater_core::command::{Command, Decision, Undecided};
 use headwater_core::ids::{NodeTime, Offset, StreamId, StreamName, SubscriptionName};
 use headwater_core::refusal::{Refusal, SubscriptionRefusal};
-use headwater_core::subscription::{Ack, Fence, Position, SubscriptionCommand, Update, Verb};
+use headwater_core::subscription::{
+    Ack, Fence, LinkStart, Position, SubscriptionCommand, Update, Verb,
+};
 use headwater_core::values::{Definition, Secret, Subscription, SubscriptionConfig, Tail};
 use headwater_os::random;
 use headwater_storage::Use;
 
-use super::links::{Acknowledged, Lease};
+use super::links::{Acknowledged, Wake};
+use super::pool::LeaseEnd;
 use super::scan::SCAN_PAGE;
 use super::{SubscriptionNo, Subscriptions, Tracker};
 use crate::{DurableResult, EngineError, PendingOutcome, Recording, SubmitOptions};
@@ -39,6 +42,7 @@ impl Subscriptions {
         &self,
         name: &SubscriptionName,
         new: &Subscription,
+        start: LinkStart,
         after: &str,
         cursors: &mut Vec<(StreamId, Offset)>,
     ) -> Option<String> {
@@ -46,7 +50,7 @@ impl Subscriptions {
         let bucket = shard.state.bucket(name.bucket()).ok()?;
         let page = new.link_page(name.bucket(), bucket, after, SCAN_PAGE);
         drop(shard);
-        let firsts = self.first_cursors(&page.names, &new.definition.config);
+        let firsts = self.first_cursors(&page.names, &new.definition.config, start);
         cursors.extend(firsts.iter().map(|tail| (tail.stream, tail.offset)));
         page.next
     }
@@ -137,7 +141,7 @@ impl Subscriptions {
         self.change(name, recording, verb, |tracker, no| {
             tracker.acknowledged(no, &streams);
             for lease in &ended.take() {
-                tracker.note_lease_end(no, lease, None);
+                tracker.note_lease_end(no, lease, LeaseEnd::Released);
             }
             tracker.reset_expiry_count(no);
             Ok(())
@@ -163,7 +167,8 @@ impl Subscriptions {
     ) -> Submitted<()> {
         let definition = self.with(name, |found| Arc::clone(&found.definition));
         let tails =
-            definition.map(|it| self.first_cursors(streams, &it.config)).unwrap_or_default();
+            definition.map(|it| self.first_cursors(streams, &it.config, LinkStart::Default));
+        let tails = tails.unwrap_or_default();
         let verb = |_: &mut Tracker, _| Verb::Link(streams.to_vec(), tails.clone());
         self.change(name, recording, verb, |tracker, no| {
             for stream in streams {
@@ -201,7 +206,7 @@ impl Subscriptions {
     }
 
     /// Gives the lease of a pull-wake to a worker.
-    pub fn claim(&self, name: &SubscriptionName, worker: &str) -> Submitted<Lease> {
+    pub fn claim(&self, name: &SubscriptionName, worker: &str) -> Submitted<Wake> {
         let verb = |tracker: &mut Tracker, no| {
             // Each wake has its event, even if a worker claims it first.
             tracker.advance(no);
@@ -218,7 +223,7 @@ impl Subscriptions {
             if let Some(tracked) = tracker.tracked.get_mut(&no) {
                 tracked.pending.note_lease();
             }
-            tracker.lease(no).ok_or(SubscriptionRefusal::NoPendingWork.into())
+            tracker.leased_wake(no).ok_or(SubscriptionRefusal::NoPendingWork.into())
         })
     }
 
@@ -290,9 +295,14 @@ impl Subscriptions {
     }
 
     /// The cursors with which new links to those streams begin.
-    fn first_cursors(&self, names: &[StreamName], config: &SubscriptionConfig) -> Vec<Tail> {
+    fn first_cursors(
+        &self,
+        names: &[StreamName],
+        config: &SubscriptionConfig,
+        start: LinkStart,
+    ) -> Vec<Tail> {
         let first = |name: &StreamName| {
-            self.shards.get(name.shard()).state.find(name)?.first_cursor(config)
+            self.shards.get(name.shard()).state.find(name)?.first_cursor(config, start)
         };
         names.iter().filter_map(first).collect()
     }

@@ -4,6 +4,8 @@ mod outages;
 mod poison_streams;
 
 use headwater_core::command::Body;
+use headwater_core::content::ContentType;
+use headwater_core::stream::append::Append;
 use headwater_core::stream::create::Create;
 use headwater_core::subscription::{Failure, WebhookResult};
 use headwater_core::values::Secret;
@@ -83,13 +85,34 @@ fn a_webhook_waits_until_its_wake_and_its_tails_are_durable() {
 }
 
 #[test]
+fn an_ack_inside_a_stream_waits_only_for_the_messages_around_its_offset() {
+    let engine = open(&Arc::new(MemDisk::new()), 1);
+    let (name, stream) =
+        (subscribe_and_write(&engine, BY_PATTERN), StreamName::on_base("/a").unwrap());
+    let append = || {
+        let body = Body::Message("x".into());
+        let append = Append::new(stream.clone(), Some(ContentType::default()), body);
+        engine.submit(&Command::Append(append)).unwrap();
+    };
+    append();
+    engine.commit().unwrap();
+    append();
+    append();
+    let is_ready = |offset| {
+        let prepared = engine.subscriptions.prepare_ack(&name, &[(stream.clone(), Offset(offset))]);
+        prepared.into_parts().1.poll().unwrap()
+    };
+    assert!(is_ready(1) && !is_ready(3));
+}
+
+#[test]
 fn a_crash_between_a_write_and_its_wake_loses_no_wake() {
     let disk = Arc::new(MemDisk::new());
     let crashing = open(&disk, 1);
     subscribe_and_write(&crashing, BY_PATTERN);
     crashing.commit().unwrap();
     drop(crashing);
-    assert!(delivery(&open(&disk, 2)).lease.links[0].has_pending());
+    assert!(delivery(&open(&disk, 2)).wake.links[0].has_pending());
 }
 
 #[test]

@@ -12,7 +12,7 @@ use headwater_core::subscription::{Link, LinkPage, Quota};
 use headwater_core::values::{Definition, Progress, WebhookKey};
 
 use super::expiries::Expiries;
-use super::pool_views::{PoolStats, describe_failing};
+use super::pool_views::PoolStats;
 use super::scan::SCAN_PAGE;
 use super::{SubscriptionCounts, Subscriptions, Tracked};
 use crate::DurableResult;
@@ -33,7 +33,7 @@ pub struct SubscriptionStatus {
     /// The number of streams that cause a wake.
     pub pending_streams: usize,
     /// Since when streams are pending without a cursor having moved. In a pool, since when the
-    /// first one waits for a lease.
+    /// first one has been waiting for a lease, or lagging.
     pub pending_since: Option<NodeTime>,
     /// The end of the delay after a failure, if the subscription is waiting for that.
     pub next_attempt: Option<NodeTime>,
@@ -52,7 +52,7 @@ pub struct SubscriptionStatus {
 pub struct SubscriptionStats {
     /// The number of subscriptions.
     pub subscriptions: usize,
-    /// Those that have skipped a stream at the limit of links.
+    /// The subscriptions that have skipped a stream at the limit of links.
     pub over_limit: usize,
     /// The links of all buckets.
     pub links: usize,
@@ -63,7 +63,7 @@ pub struct SubscriptionStats {
     /// The longest time for which a subscription has had pending streams without acknowledging any.
     /// Paused subscriptions do not count.
     pub oldest_pending_ms: u64,
-    /// Those of pools.
+    /// The values for pools.
     pub pools: PoolStats,
 }
 
@@ -98,12 +98,12 @@ impl Subscriptions {
             let expiries = tracked
                 .and_then(|tracked| tracked.pending.expiries())
                 .filter(|_| pending_streams > 0);
-            let queue = tracked.and_then(|tracked| Some(&tracked.pool.as_ref()?.queue));
-            let failing = queue.and_then(describe_failing);
+            let pool = tracked.and_then(|tracked| tracked.pool.as_ref());
+            let failing = pool.and_then(|pool| pool.stalls.describe());
             let problem = limit_error.or(error).or(failing.as_deref());
             let will_retry = pending_streams > 0 && progress.problem().is_some();
-            let next_attempt = match queue {
-                Some(queue) => queue.next_delay_end(),
+            let next_attempt = match pool {
+                Some(pool) => pool.queue.next_delay_end(),
                 None => progress.next_attempt().filter(|_| will_retry),
             };
             SubscriptionStatus {
@@ -231,7 +231,7 @@ impl Subscriptions {
 
 impl Tracked {
     fn pending_since(&self) -> Option<NodeTime> {
-        self.pool.as_ref().map_or(self.pending.since, |pool| pool.queue.waiting_since())
+        self.pool.as_ref().map_or(self.pending.since, |pool| pool.pending_since())
     }
 }
 

@@ -33,7 +33,7 @@ impl OtherMemory {
         self.segment_bytes.store(bytes, Ordering::Relaxed);
     }
 
-    /// Counts a change of [`Self::of_subscription`].
+    /// Counts a change of [`Self::of_subscription`], or of the errors that a pool keeps.
     pub(crate) fn change_subscription(&self, bytes_before: usize, bytes: usize) {
         self.subscription_bytes.fetch_add(bytes.wrapping_sub(bytes_before), Ordering::Relaxed);
     }
@@ -43,7 +43,7 @@ impl OtherMemory {
         self.change_subscription(links_before * LINK_BYTES, links * LINK_BYTES);
     }
 
-    /// Counts a change of the number of streams that wait in a pool.
+    /// Counts a change of the number of streams that wait or lag in a pool.
     pub(crate) fn change_queued_streams(&self, before: usize, streams: usize) {
         self.change_subscription(before * QUEUED_STREAM_BYTES, streams * QUEUED_STREAM_BYTES);
     }

@@ -36,9 +36,7 @@ pub(crate) fn links_json(links: &[Link], salt: u64) -> Vec<LinkedStream> {
                 from_offset: range.start.to_string(),
                 to_offset: range.end.to_string(),
             }),
-            holder: None,
-            leased_since: None,
-            attempt: None,
+            ..LinkedStream::default()
         }
     });
     all.collect()

@@ -98,6 +98,8 @@ fn each_change_has_one_record_which_survives_restarts() {
     assert_eq!(all[4]["details"], json!({ "max_bytes": 9999 }));
     assert_eq!(all[6]["details"], json!({ "retention_rule": "max-age=7d" }));
     assert_eq!(all[7]["details"], json!({ "offset": offset(5) }));
+    let moved = json!({ "from_offsets": [offset(10)], "to_offsets": [offset(14)] });
+    has_members(&all[12]["details"], &moved);
     let of_stream = records(&server, "bucket=shop&stream=ada");
     assert_eq!(of_stream, [6, 7, 8, 11, 12, 13, 15].map(|at| all[at].clone()));
     assert_eq!(records(&server, "bucket=shop"), all[1..all.len() - 2]);

@@ -16,6 +16,7 @@ mod requests;
 mod restarts;
 mod retries;
 mod scopes;
+mod seeks;
 mod stalls;
 mod updates;
 mod webhooks;
@@ -36,7 +37,7 @@ use crate::support::{
 /// The subscription of most tests.
 pub(crate) const SUB: Subscription = Subscription("/-/subscriptions/demo/sub");
 
-/// One on the base surface.
+/// A subscription on the base surface.
 const BASE_SUB: Subscription = Subscription("/v1/stream/__ds/subscriptions/sub");
 
 /// The default duration of a lease.

@@ -78,6 +78,7 @@ fn pool_bodies(pool: &SubscriptionName, body: &SubscriptionBody) {
         let offsets: usize = wakes.acks.iter().map(|ack| ack.offsets.len()).sum();
         assert!(offsets <= STREAMS_MAX);
         assert_eq!(offsets, wakes.incarnations.len(), "the handler pairs them");
+        assert!(wakes.acks.iter().all(|ack| ack.done || ack.failure.is_none()));
     }
 }
 
@@ -88,7 +89,9 @@ fn body(bucket: &BucketId, data: &[u8]) {
     pool_bodies(&name, &body);
     assert!(body.ack().map_or(0, |ack| ack.offsets.len()) <= STREAMS_MAX);
     assert!(body.cursors().map_or(0, |cursors| cursors.len()) <= STREAMS_MAX);
-    let (update, Ok(config)) = (body.update(), body.config()) else { return };
+    let (update, Ok(creation)) = (body.update(), body.creation()) else { return };
+    assert!(creation.is_fulfilled_by(&creation.config), "the request can be repeated");
+    let config = creation.config;
     assert!(update.ok().is_none_or(|update| update.pattern == config.pattern));
     let (created_at, secret, server_url) = (NodeTime(0), Secret([0; 32]), String::new());
     let created = SubscriptionChange::Created(Arc::new(Definition {

@@ -42,8 +42,11 @@ use crate::page_loads::failed;
 use crate::world::{Report, guarded};
 
 /// The rare events that a few seeds must reach.
-pub const EVENTS: [&str; 18] = [
+pub const EVENTS: [&str; 21] = [
     "ack: a lease of an earlier term",
+    "ack: a turn ends early",
+    "ack: a turn fails after progress",
+    "ack: a worker asks for a delay",
     "ack: accepted",
     "ack: fenced",
     "ack: invalid",

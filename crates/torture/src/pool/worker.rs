@@ -1,10 +1,10 @@
-//! A worker of the pool. It keeps its wakes from round to round, and sometimes freezes or abandons
-//! one. It also queues the work.
+//! A worker of the pool. It keeps its wakes from round to round, and sometimes freezes one, abandons
+//! it, or ends its turn early. It also queues the work.
 
 use headwater_plain_http::Request;
 use serde_json::{Value, json};
 
-use super::{INBOXES, Pool, SUBSCRIPTION, inbox_no, session_path, tail_in};
+use super::{INBOXES, Pool, SUBSCRIPTION, WORK, inbox_no, session_path, tail_in};
 use crate::attempt::{Attempt, expect};
 use crate::client::Client;
 use crate::events::Link;
@@ -28,8 +28,10 @@ struct Wake {
     stream: String,
     lease: String,
     generation: u64,
-    tail: u64,
-    /// Whether the session says that the inbox is processed up to `tail`.
+    cursor: u64,
+    /// Where the turn ends: at the tail of the wake, or before it.
+    end: u64,
+    /// Whether the session says that the inbox is processed up to `end`.
     is_processed: bool,
 }
 
@@ -49,7 +51,9 @@ impl<'a> PoolWorker<'a> {
     /// Claims a stream, and processes it without faults.
     pub(super) fn take_turn(&self, world: &World, client: &mut Client) -> Attempt {
         match self.claim(world, client)? {
-            Some(wake) if self.write(world, client, &wake)? => self.finish(client, &wake),
+            Some(wake) if self.write(world, client, &wake)? => {
+                self.finish(client, &wake, json!({}))
+            }
             _ => Ok(()),
         }
     }
@@ -59,6 +63,9 @@ impl<'a> PoolWorker<'a> {
             let inbox = usize::try_from(rng.below(INBOXES as u64)).expect("a small number");
             self.pool.queue_work(client, inbox)?;
             self.current = self.claim(world, client)?;
+            if let Some(wake) = self.current.as_mut().filter(|_| rng.one_in(3)) {
+                wake.end = wake.cursor + WORK.len() as u64;
+            }
             return Ok(());
         };
         // Each request of this step may have an unknown outcome, which leaves the wake as it is.
@@ -77,7 +84,12 @@ impl<'a> PoolWorker<'a> {
                 Some(wake)
             }
             12..36 if wake.is_processed => {
-                self.finish(client, &wake)?;
+                let failure = match rng.below(6) {
+                    0 => json!({"error": "Error: the next message has failed"}),
+                    1 => json!({"error": "RetryAfter", "retry_after_ms": rng.within(1, 200)}),
+                    _ => json!({}),
+                };
+                self.finish(client, &wake, failure)?;
                 // Like a thread that its handler has left behind.
                 self.frozen.get_or_insert(wake);
                 None
@@ -108,7 +120,7 @@ impl<'a> PoolWorker<'a> {
     /// Writes to the session. Returns false if the lease has ended.
     fn write(&self, world: &World, client: &mut Client, wake: &Wake) -> Attempt<bool> {
         let (write, has_successor) =
-            self.pool.with(wake.inbox, |session| session.send(wake.generation, wake.tail));
+            self.pool.with(wake.inbox, |session| session.send(wake.generation, wake.end));
         let request = Request::new("POST", session_path(wake.inbox))
             .header("Stream-Lease", &wake.lease)
             .body("text/plain", write.to_string().into());
@@ -123,11 +135,13 @@ impl<'a> PoolWorker<'a> {
         Ok(is_stored)
     }
 
-    fn finish(&self, client: &mut Client, wake: &Wake) -> Attempt {
-        let ack = json!({"stream": wake.stream, "offset": format!("{:020}", wake.tail)});
-        let request = wake.request("ack", json!({"acks": [ack], "done": true}));
+    /// Ends a turn. `body` has the members that report a failure, if any.
+    fn finish(&self, client: &mut Client, wake: &Wake, mut body: Value) -> Attempt {
+        body["acks"] = json!([{"stream": wake.stream, "offset": format!("{:020}", wake.end)}]);
+        body["done"] = true.into();
+        let request = wake.request("ack", body);
         if expect(client, &request, &[200, 409])?.status == 200 {
-            self.pool.with(wake.inbox, |session| session.acked = session.acked.max(wake.tail));
+            self.pool.with(wake.inbox, |session| session.acked = session.acked.max(wake.end));
         }
         Ok(())
     }
@@ -146,8 +160,9 @@ impl Wake {
         if !(acked[inbox]..link.tail).contains(&link.cursor) {
             return breach!("after an ack of {}, a claim gets {wake}", acked[inbox]);
         }
-        let (stream, lease, tail) = (link.name.clone(), lease.to_owned(), link.tail);
-        Ok(Self { inbox, stream, lease, generation, tail, is_processed: false })
+        let (stream, lease, cursor, end) =
+            (link.name.clone(), lease.to_owned(), link.cursor, link.tail);
+        Ok(Self { inbox, stream, lease, generation, cursor, end, is_processed: false })
     }
 
     fn request(&self, verb: &str, mut body: Value) -> Request {

@@ -79,7 +79,7 @@ pub(super) fn run(args: &Args, screen: Screen) -> Outcome {
         lease_ttl_ms: args.lease.map(DurationArg::millis),
         description: args.description.clone(),
     };
-    let body = json!(NewSubscription { r#type, settings });
+    let body = json!(NewSubscription { r#type, start: None, settings });
     let mut response = args.target.send(Method::PUT, "", Some(body), "create")?;
     if response.status() == StatusCode::CREATED {
         say(format_args!("created {}", args.target));

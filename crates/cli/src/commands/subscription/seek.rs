@@ -1,7 +1,7 @@
 //! `headwater subscription seek`.
 
 use clap::ArgGroup;
-use headwater_contract::{Cursor, LinkedStream, Seek};
+use headwater_contract::{LinkedStream, Seek, SeekCursor};
 use http::Method;
 use serde_json::json;
 
@@ -57,7 +57,7 @@ pub(super) fn run(args: &Args, screen: Screen) -> Outcome {
     let which = if args.all { "all streams".to_owned() } else { args.stream.join(", ") };
     confirm::ask(&format!("move {target} to {offset} on {which}?"), args.yes)?;
     let streams = if args.all { existing_streams(target)? } else { args.stream.clone() };
-    let cursor = |stream| Cursor { stream, offset: offset.clone(), incarnation: None };
+    let cursor = |stream| SeekCursor { stream, offset: Some(offset.clone()), ..Default::default() };
     let cursors: Vec<_> = streams.into_iter().map(cursor).collect();
     let longest =
         cursors.iter().map(|cursor| json!(cursor).to_string().len() + 1).max().unwrap_or(1);

@@ -8,11 +8,14 @@ use super::{STREAMS_MAX, SubscriptionBody, invalid, list};
 use crate::ids::SubscriptionName;
 use crate::invalid::Invalid;
 use crate::refusal::Refusal;
-use crate::subscription::{Ack, Fence};
+use crate::subscription::{Ack, Fence, TurnFailure};
 use crate::wire::lease;
 
 /// The most wakes in the response to one claim.
 pub const CLAIM_LIMIT_MAX: usize = 500;
+
+/// The members that belong to one wake.
+const WAKE_MEMBERS: [&str; 6] = ["lease", "wake_id", "acks", "done", "error", "retry_after_ms"];
 
 /// The body of an ack or a release.
 #[derive(Debug)]
@@ -43,15 +46,30 @@ impl SubscriptionBody {
 
     /// The body of an ack on `pool`.
     pub fn pool_acks(&self, pool: &SubscriptionName) -> Result<WakeBodies, Refusal> {
-        self.wakes(|wake| Ok((wake.ack_of(wake.pool_fence(pool)?)?, wake.incarnations("acks")?)))
+        self.wakes(|wake| {
+            let ack = wake.ack_of(wake.pool_fence(pool)?)?;
+            Ok((Ack { failure: wake.failure(ack.done)?, ..ack }, wake.incarnations("acks")?))
+        })
     }
 
     /// The body of a release on `pool`.
     pub fn pool_releases(&self, pool: &SubscriptionName) -> Result<WakeBodies, Refusal> {
         self.wakes(|wake| {
             let (fence, offsets) = (wake.pool_fence(pool)?, wake.offsets(wake.acks_of_release()?)?);
-            Ok((Ack { fence, offsets, done: true }, Vec::new()))
+            Ok((Ack { fence, offsets, done: true, failure: wake.failure(false)? }, Vec::new()))
         })
+    }
+
+    /// The members `error` and `retry_after_ms`. Empty values count as missing.
+    fn failure(&self, is_last_ack: bool) -> Result<Option<TurnFailure>, Invalid> {
+        let error = self.optional("error", "a string", Value::as_str)?;
+        let delay_ms = self.optional("retry_after_ms", "a whole number", Value::as_u64)?;
+        let failure =
+            TurnFailure::new(error.filter(|it| !it.is_empty()), delay_ms.filter(|ms| *ms > 0));
+        if failure.is_some() && !is_last_ack {
+            return Err(invalid("only an ack with \"done\":true takes error and retry_after_ms"));
+        }
+        Ok(failure)
     }
 
     /// Reads each element of `wakes`, or else the body itself.
@@ -59,15 +77,13 @@ impl SubscriptionBody {
         &self,
         read: impl Fn(&Self) -> Result<(Ack, Vec<Option<String>>), Refusal>,
     ) -> Result<WakeBodies, Refusal> {
-        let element = |value: &Value| {
-            value.is_object().then(|| Self { bucket: self.bucket.clone(), object: value.clone() })
-        };
         let listed = self.optional("wakes", "a list of 1 to 1000 objects", |value| {
-            list(value, element).filter(|wakes| !wakes.is_empty())
+            list(value, |item| self.nested(item)).filter(|wakes| !wakes.is_empty())
         })?;
         let is_list = listed.is_some();
-        if is_list && ["lease", "wake_id", "acks", "done"].into_iter().any(|it| self.has(it)) {
-            return Err(invalid("with wakes, lease, wake_id, acks and done go into each").into());
+        if let Some(member) = WAKE_MEMBERS.into_iter().find(|it| is_list && self.has(it)) {
+            let detail = format!("with wakes, the member {member} belongs in each wake");
+            return Err(invalid(detail).into());
         }
         let mut bodies = WakeBodies { acks: Vec::new(), incarnations: Vec::new(), is_list };
         let (mut generations, mut offsets) = (BTreeSet::new(), 0);

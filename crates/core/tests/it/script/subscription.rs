@@ -7,7 +7,7 @@ use headwater_core::ids::{BucketId, Offset, SubscriptionName};
 use headwater_core::refusal::Refusal;
 use headwater_core::state::State;
 use headwater_core::subscription::{
-    Ack, Attempt, Backlog, Due, Fence, Link, Position, Quota, SubscriptionCommand, Verb,
+    Ack, Attempt, Backlog, Due, Fence, Link, LinkStart, Position, Quota, SubscriptionCommand, Verb,
     WebhookResult,
 };
 use headwater_core::values::{Definition, LeaseName, Secret, Stall, Subscription, Tail, WakeId};
@@ -40,7 +40,10 @@ pub(super) fn command(
             let linked = tails.iter().filter(|tail| new.link_at(tail).is_some());
             let cursors = linked.filter_map(|tail| {
                 let stream = world.shard(tail.name.shard()).find(&tail.name)?;
-                Some((tail.stream, stream.first_cursor(&new.definition.config)?.offset))
+                Some((
+                    tail.stream,
+                    stream.first_cursor(&new.definition.config, LinkStart::Default)?.offset,
+                ))
             });
             let cursors = cursors.collect();
             Verb::Create(new.definition, cursors)
@@ -68,7 +71,7 @@ pub(super) fn command(
         "release" => Verb::Release(fence),
         "ack" => {
             let offsets = positions(bucket, &tails, words);
-            Verb::Ack(Ack { fence, offsets, done: words.flag("done") }, [].into())
+            Verb::Ack(Ack::new(fence, offsets, words.flag("done")), [].into())
         }
         "lease" => {
             let streams = tails.into_iter().map(|tail| (WakeId(RANDOM), tail));
@@ -76,7 +79,7 @@ pub(super) fn command(
         }
         "ack-lease" => {
             let offsets = positions(bucket, &tails, words);
-            Verb::AckLeases(vec![Ack { fence, offsets, done: words.flag("done") }])
+            Verb::AckLeases(vec![Ack::new(fence, offsets, words.flag("done"))])
         }
         "end-lease" => Verb::EndLeases(vec![generation]),
         "check-lease" => {
@@ -102,7 +105,7 @@ fn positions(bucket: &BucketId, tails: &[Tail], words: &mut Words<'_>) -> Vec<Po
     let position = |id| {
         let (name, offset) = (stream_name(bucket, id).unwrap(), Offset(words.number(id)?));
         let tail = tails.iter().find(|tail| tail.name == name).cloned();
-        Some(Position { name, offset, tail, is_inside_message: offset.0 % 2 == 1 })
+        Some(Position { is_inside_message: offset.0 % 2 == 1, ..Position::new(name, offset, tail) })
     };
     ["a", "b"].into_iter().filter_map(position).collect()
 }

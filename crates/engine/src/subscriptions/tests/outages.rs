@@ -160,9 +160,9 @@ fn each_retry_leaves_at_the_time_that_the_status_shows_and_has_a_whole_lease() {
     let mut shown: BTreeMap<_, _> =
         outage.names.iter().map(|name| (name.clone(), progress(name).retry_at)).collect();
     outage.run(73, |delivery, _| {
-        if let Some(at) = shown.remove(&delivery.lease.name) {
+        if let Some(at) = shown.remove(&delivery.wake.name) {
             assert!((at..=at.plus(STEP_MS)).contains(&engine.now().node));
-            assert_eq!(progress(&delivery.lease.name).lease_until(), Some(at.plus(30_000)));
+            assert_eq!(progress(&delivery.wake.name).lease_until(), Some(at.plus(30_000)));
         }
         Err("down".into())
     });
@@ -191,7 +191,7 @@ fn the_recovery_of_others_overrides_no_retry_after_and_repeats_no_failure_withou
     let mut earliest = BTreeMap::new();
     outage.run(200, |delivery, _| {
         let now = engine.now().node;
-        let number: u64 = delivery.lease.name.id().parse().unwrap();
+        let number: u64 = delivery.wake.name.id().parse().unwrap();
         let retry_after_ms = match number % 10 {
             0 => Some(20_000),
             1 => Some(100_000),
@@ -229,7 +229,7 @@ fn commands_take_effect_in_any_phase() {
         outage.engine.submit(&Command::Delete(stream(number))).unwrap();
     }
     outage.run(130, |delivery, earlier| {
-        assert!(delivery.lease.name.id().ends_with(['1', '3', '5', '7', '9']));
+        assert!(delivery.wake.name.id().ends_with(['1', '3', '5', '7', '9']));
         down(delivery, earlier)
     });
 

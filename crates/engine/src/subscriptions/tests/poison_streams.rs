@@ -15,7 +15,7 @@ use headwater_storage::MemDisk;
 
 use super::{START_MS, open_with_clock, subscribe, write_to};
 use crate::clock::ManualClock;
-use crate::{Engine, Lease};
+use crate::{Engine, Wake};
 
 const LEASE_MS: u64 = 30_000;
 
@@ -116,8 +116,8 @@ impl Run {
 
     /// Acknowledges as a worker of the packages does. Those streams are lost that run beside a
     /// one with a poison message, except for the busy ones, whose handlers are quick.
-    fn process(&self, lease: &Lease, concurrency: usize) {
-        let pending: Vec<_> = lease.links.iter().filter(|link| link.has_pending()).collect();
+    fn process(&self, wake: &Wake, concurrency: usize) {
+        let pending: Vec<_> = wake.links.iter().filter(|link| link.has_pending()).collect();
         let poison = pending.iter().position(|link| is_kind(&link.name, 'd'));
         let begun = pending[..poison.unwrap_or(pending.len())].iter().rev().enumerate();
         let finished = begun.filter(|(distance, link)| {
@@ -127,49 +127,49 @@ impl Run {
         let subscriptions = &self.engine.subscriptions;
         let unlocated = subscriptions.prepare_ack(&self.name, &offsets).into_parts().0.unwrap();
         let offsets = subscriptions.locate(unlocated).unwrap();
-        let ack = Ack { fence: lease.fence.clone(), offsets, done: poison.is_none() };
+        let ack = Ack::new(wake.fence.clone(), offsets, poison.is_none());
         subscriptions.acknowledge(&self.name, ack).unwrap().into_parts().0.unwrap();
     }
 
     /// Gives the worker its next wake, and waits for the end of the lease if it dies.
-    fn work(&mut self) -> Option<Lease> {
+    fn work(&mut self) -> Option<Wake> {
         self.append_to('b');
         self.settle();
         let subscriptions = &self.engine.subscriptions;
-        let is_poison = |lease: &Lease| {
-            lease.links.iter().any(|link| link.has_pending() && is_kind(&link.name, 'd'))
+        let is_poison = |wake: &Wake| {
+            wake.links.iter().any(|link| link.has_pending() && is_kind(&link.name, 'd'))
         };
         let mut unanswered = None;
-        let lease = if let Worker::Pull(concurrency) = self.worker {
-            let lease = subscriptions.claim(&self.name, "w").unwrap().into_parts().0.unwrap();
-            self.process(&lease, concurrency);
-            lease
+        let wake = if let Worker::Pull(concurrency) = self.worker {
+            let wake = subscriptions.claim(&self.name, "w").unwrap().into_parts().0.unwrap();
+            self.process(&wake, concurrency);
+            wake
         } else {
             let Some(delivery) = subscriptions.next_delivery() else {
                 self.clock.pass(LEASE_MS);
                 return None;
             };
-            let lease = delivery.lease.clone();
+            let wake = delivery.wake.clone();
             match self.worker {
                 Worker::Callbacks(concurrency) => {
                     subscriptions.finish_delivery(delivery, Ok(WebhookResult::Accepted));
-                    self.process(&lease, concurrency);
+                    self.process(&wake, concurrency);
                 }
-                _ if !is_poison(&lease) => {
+                _ if !is_poison(&wake) => {
                     subscriptions.finish_delivery(delivery, Ok(WebhookResult::Done));
                 }
                 Worker::Hanging => unanswered = Some(delivery),
                 _ => subscriptions.finish_delivery(delivery, Err("the connection broke".into())),
             }
-            lease
+            wake
         };
-        if is_poison(&lease) {
+        if is_poison(&wake) {
             self.expire();
             if let Some(delivery) = unanswered.filter(|_| self.deaths > self.crashes) {
                 self.engine.subscriptions.finish_delivery(delivery, Err("no response".into()));
             }
         }
-        Some(lease)
+        Some(wake)
     }
 
     fn expire(&mut self) {
@@ -273,7 +273,7 @@ fn a_poison_stream_is_found_while_the_retries_of_many_webhooks_are_spread() {
         run.settle();
         while let Some(delivery) = run.engine.subscriptions.next_delivery() {
             let is_harmless = |link: &Link| !link.has_pending() || is_kind(&link.name, 'q');
-            let survives = second >= 400 && delivery.lease.links.iter().all(is_harmless);
+            let survives = second >= 400 && delivery.wake.links.iter().all(is_harmless);
             let result = if survives { Ok(WebhookResult::Done) } else { Err("down".into()) };
             run.engine.subscriptions.finish_delivery(delivery, result);
         }
@@ -288,10 +288,10 @@ fn a_poison_stream_is_found_while_the_retries_of_many_webhooks_are_spread() {
 #[test]
 fn a_receiver_that_never_acknowledges_still_hears_of_all_streams() {
     let mut run = Run::new(Worker::Callbacks(1), "dddddddd");
-    let leases: Vec<_> = (0..100).filter_map(|_| run.work()).collect();
-    assert!(leases.len() > 20);
-    for three in leases.windows(3) {
-        let links = three.iter().flat_map(|lease| &lease.links);
+    let wakes: Vec<_> = (0..100).filter_map(|_| run.work()).collect();
+    assert!(wakes.len() > 20);
+    for three in wakes.windows(3) {
+        let links = three.iter().flat_map(|wake| &wake.links);
         assert_eq!(links.map(|link| &link.name).collect::<BTreeSet<_>>().len(), 8);
     }
 }

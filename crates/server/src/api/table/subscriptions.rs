@@ -5,7 +5,7 @@ use headwater_core::access::Action;
 use headwater_core::wire::path;
 
 use crate::api::handlers::subscription::keys::JWK_SET;
-use crate::api::handlers::subscription::{self, claim, show, update, worker};
+use crate::api::handlers::subscription::{self, claim, create, show, update, worker};
 use crate::api::route::Handler::{Bucket, Server, Subscription};
 use crate::api::route::docs::{AFTER, JSON, LIMIT, NO_CONTENT, PREFIX, TIMEOUT};
 use crate::api::route::row::{delete, get, patch, post, put};
@@ -19,9 +19,7 @@ pub(super) const ROUTES: &[Route] = &[
         .returns::<contract::SubscriptionListing>()
         .query(&[PREFIX, AFTER, LIMIT]),
     put("{subscriptions}/{id}", RouteName::CreateSubscription, Permission::Subscribe)
-        .owner(Subscription(|owner, call, name, _| {
-            Box::pin(subscription::create(owner, call, name))
-        }))
+        .owner(Subscription(|owner, call, name, _| Box::pin(create::create(owner, call, name))))
         .audit_log(Recorded::As("create_subscription"))
         .docs(
             "Subscription",

@@ -5,7 +5,7 @@
 use headwater_core::ids::NodeTime;
 use headwater_core::refusal::SubscriptionRefusal;
 use headwater_core::values::{Secret, Subscription};
-use headwater_engine::Lease;
+use headwater_engine::Wake;
 
 /// How long a token is valid, in milliseconds. It stays valid while its lease is extended.
 const VALID_MS: u64 = 3_600_000;
@@ -19,10 +19,10 @@ pub(crate) struct Claims<'a> {
     pub(crate) parent: Option<&'a str>,
 }
 
-pub(crate) fn issue(lease: &Lease, parent: Option<&str>, now: NodeTime) -> String {
-    let mut claims = format!("{}_{}", lease.fence.generation, now.0.saturating_add(VALID_MS));
+pub(crate) fn issue(wake: &Wake, parent: Option<&str>, now: NodeTime) -> String {
+    let mut claims = format!("{}_{}", wake.fence.generation, now.0.saturating_add(VALID_MS));
     claims.extend(parent.into_iter().flat_map(|parent| ["_", parent]));
-    format!("{PREFIX}{claims}_{}", signature(&lease.definition.secret, &claims))
+    format!("{PREFIX}{claims}_{}", signature(&wake.definition.secret, &claims))
 }
 
 /// Whether `text` has the form of a token, and so is no other credential.

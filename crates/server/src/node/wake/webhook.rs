@@ -106,7 +106,7 @@ impl WebhookSender {
         {
             return Ok((used, response));
         }
-        let tenant = Tenant::of(engine, delivery.lease.name.bucket().as_str());
+        let tenant = Tenant::of(engine, delivery.wake.name.bucket().as_str());
         let permit = self.pool.permit().ok_or("all connections for webhooks are in use")?;
         let socket = Box::pin(self.connector.connect(tenant, &delivery.url)).await?;
         let peer = self.connector.forwarder(&delivery.url).map_or(Peer::Receiver, |_| Peer::Proxy);
@@ -122,20 +122,20 @@ impl WebhookSender {
         engine: &Engine,
         delivery: &mut Delivery,
     ) -> Result<Request<Full<Bytes>>, Box<dyn Error + Send + Sync>> {
-        let Delivery { url, lease, durable, .. } = delivery;
+        let Delivery { url, wake, durable, .. } = delivery;
         durable.await?;
         let keys = engine.subscriptions.webhook_keys().wait().await?.unwrap_or_default();
         let key = SigningKey::new(keys.last().ok_or("the server has no signing key")?);
-        let server = self.public_url.as_ref().unwrap_or(&lease.definition.server_url);
-        let (path, now) = (path::encode_subscription(&lease.name), engine.now());
+        let server = self.public_url.as_ref().unwrap_or(&wake.definition.server_url);
+        let (path, now) = (path::encode_subscription(&wake.name), engine.now());
         let body = serde_json::to_vec(&Notification {
-            subscription_id: lease.name.id(),
-            bucket_id: lease.name.bucket().as_str(),
-            wake_id: &lease.fence.wake_id,
-            generation: lease.fence.generation,
-            streams: links_json(&lease.links, engine.salt()),
+            subscription_id: wake.name.id(),
+            bucket_id: wake.name.bucket().as_str(),
+            wake_id: &wake.fence.wake_id,
+            generation: wake.fence.generation,
+            streams: links_json(&wake.links, engine.salt()),
             callback_url: format!("{}{path}/callback", server.trim_end_matches('/')),
-            callback_token: token::issue(lease, None, now.node),
+            callback_token: token::issue(wake, None, now.node),
         })?;
         let mut request = Request::post(url.target())
             .header(header::HOST, url.authority())

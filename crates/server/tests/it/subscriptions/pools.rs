@@ -1,7 +1,9 @@
 //! Pools (`protocol.md` §25.9). This file has what their tests share.
 
 mod claims;
+mod creation;
 mod credentials;
+mod failures;
 mod heartbeats;
 mod links;
 mod order;

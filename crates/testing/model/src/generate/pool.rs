@@ -6,7 +6,7 @@ use super::scope::{STREAMS, Scope};
 use super::{head, place};
 use crate::ask::Ask;
 use crate::json::text;
-use crate::model::{Key, Model, Subscription};
+use crate::model::{Key, Model, Stream, Subscription, offset};
 use crate::rng::Rng;
 
 /// A claim that does not wait.
@@ -68,7 +68,7 @@ fn replace_stream(model: &Model, key: &Key) -> Ask {
     Ask { method: "PUT", body: b"new".to_vec(), ..Ask::of_key(key) }
 }
 
-/// An ack or a release of distinct wakes. That of one wake may have its token.
+/// An ack or a release of distinct wakes. A request for one wake may have its token.
 fn acknowledge(rng: &mut Rng<'_>, model: &Model, scope: &Scope, id: &str, wakes: &[&Value]) -> Ask {
     let verb = if rng.one_in(6) { "release" } else { "ack" };
     let body_of = |wake: &&Value| match verb {
@@ -94,14 +94,28 @@ fn acknowledge(rng: &mut Rng<'_>, model: &Model, scope: &Scope, id: &str, wakes:
     }
 }
 
-/// A complete, partial or wrong ack, or one without offsets.
+/// A complete, partial or wrong ack, or one without offsets. The last one of a turn can report a
+/// failure.
 fn ack(rng: &mut Rng<'_>, model: &Model, scope: &Scope, wake: &Value) -> Value {
     let mut body = complete_ack(wake);
     body["done"] = (!rng.one_in(3)).into();
+    if body["done"] == true && rng.one_in(3) {
+        body["error"] = rng.pick(&["Error: first", "Error: second"]).into();
+    }
+    if body["done"] == true && rng.one_in(8) {
+        body["retry_after_ms"] = rng.pick(&[300, 1_500, 5_000]).into();
+    }
+    let stream = model.streams.get(&stream_of(scope, wake));
     let ack = &mut body["acks"][0];
-    match rng.below(20) {
+    match rng.below(25) {
         0 => ack["stream"] = scope.key(rng.pick(&STREAMS)).1.into(),
-        1..6 => ack["offset"] = place(rng, model.streams.get(&stream_of(scope, wake))).into(),
+        1..6 => ack["offset"] = place(rng, stream).into(),
+        20.. => {
+            // The turn ends after its first message.
+            let cursor = text(&wake["streams"][0]["acked_offset"]).parse().unwrap_or(0);
+            let mut ends = stream.into_iter().flat_map(Stream::boundaries);
+            ack["offset"] = offset(ends.find(|end| *end > cursor).unwrap_or(cursor)).into();
+        }
         6..15 => body["acks"] = json!([]),
         _ => {}
     }

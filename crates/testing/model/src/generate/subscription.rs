@@ -6,7 +6,7 @@ use super::scope::{STREAMS, Scope};
 use super::{head, place, pool};
 use crate::ask::Ask;
 use crate::json::elements;
-use crate::model::{Model, Subscription};
+use crate::model::{Model, Subscription, offset};
 use crate::rng::Rng;
 
 const LEASES_MS: [u64; 3] = [1_000, 3_000, 10_000];
@@ -43,6 +43,13 @@ pub(super) fn ask(rng: &mut Rng<'_>, model: &Model, scope: &Scope) -> Ask {
             if rng.one_in(2) {
                 position["offset"] = rng.pick(&["oldest", "-1", "now"]).into();
             }
+            if let Some(found) = model.streams.get(&stream).filter(|_| rng.one_in(3)) {
+                let record = rng.pick(&[0, found.first(), found.next() / 2, found.next()]);
+                position = json!({ "stream": stream.1, "record": record });
+            }
+            if let Some(found) = model.streams.get(&stream).filter(|_| rng.one_in(4)) {
+                position["expected_offset"] = offset(rng.pick(&found.boundaries())).into();
+            }
             let other = Some(scope.key("s1").1).filter(|it| *it != stream.1 && rng.one_in(3));
             let other = other.map(|name| json!({ "stream": name, "offset": "oldest" }));
             post(
@@ -65,6 +72,9 @@ fn config(rng: &mut Rng<'_>, scope: &Scope) -> Value {
         json!({ "type": "pull-wake", "wake_stream": scope.key(rng.pick(&["w1", "w2"])).1 })
     };
     config["lease_ttl_ms"] = rng.pick(&LEASES_MS).into();
+    if scope.has_pools && rng.one_in(5) {
+        config["start"] = "now".into();
+    }
     let links = rng.below(4);
     if links != 0 {
         config["pattern"] = scope.key(rng.pick(&["s*", "s*", "*"])).1.into();

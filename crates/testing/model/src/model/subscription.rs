@@ -122,6 +122,17 @@ impl Subscription {
         link
     }
 
+    /// Adds the members that only a pending stream of a shown subscription has.
+    fn add_pending_messages(&self, link: &mut Value, stream: &Stream) {
+        let cursor = self.cursor(stream).max(stream.retained);
+        let first = stream.record_at(cursor).expect("a cursor is at a boundary");
+        let has_time = stream.is_json() && first < stream.next();
+        link["acked_record"] = stream.is_json().then_some(first).into();
+        link["pending_messages"] = (stream.next() - first).into();
+        // Imported and restored messages can have other times, or none.
+        link["pending_since"] = has_time.then_some(UNCHECKED).into();
+    }
+
     /// Its entry in the listing.
     fn entry(&self, id: &str, now: u64) -> Value {
         let config = &self.config;

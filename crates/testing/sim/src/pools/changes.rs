@@ -5,14 +5,14 @@ use std::sync::Arc;
 
 use headwater_core::ids::{NodeTime, Offset, StreamId, StreamName};
 use headwater_core::refusal::Refusal;
-use headwater_core::subscription::{Position, Update};
+use headwater_core::subscription::{LinkStart, Position, Update};
 use headwater_core::values::{Definition, Secret, Subscription};
 use headwater_core::wire::subscription::SubscriptionBody;
 use headwater_engine::{DurableResult, EngineError};
 use serde_json::json;
 
 use super::stored::{PREFIX, bucket, pool_name};
-use super::term::{Allowed, Term, when_durable};
+use super::term::{Allowed, End, Term, when_durable};
 use super::writes::MESSAGE_BYTES;
 use crate::oracle::{Check, violation};
 
@@ -32,7 +32,7 @@ impl Term {
         let definition = Arc::new(Definition { config, created_at, secret, server_url });
         let (subscriptions, mut cursors) = (&self.engine.subscriptions, Vec::new());
         let new = Subscription::new(Arc::clone(&definition));
-        subscriptions.collect_cursors(&pool_name(), &new, "", &mut cursors);
+        subscriptions.collect_cursors(&pool_name(), &new, LinkStart::Default, "", &mut cursors);
         let created = subscriptions.create(&pool_name(), definition, cursors, None);
         let linked = self.stored.tails.keys().filter(|name| name.local().starts_with(PREFIX));
         let firsts: Vec<_> = linked.filter_map(|name| self.first_cursor(name)).collect();
@@ -70,7 +70,7 @@ impl Term {
     /// All messages are equally long, so that an offset needs no lookup.
     pub(super) fn position(&self, name: &StreamName, offset: Offset) -> Position {
         let tail = self.stored.tails.get(name).cloned();
-        Position { name: name.clone(), offset, tail, is_inside_message: false }
+        Position::new(name.clone(), offset, tail)
     }
 
     fn link(&mut self, name: &StreamName) -> Check {
@@ -101,7 +101,7 @@ impl Term {
         self.check_change_of_pool("seek", moved, |term, allowed| {
             term.acked.insert(tail.stream, offset);
             if let Some(lease) = term.stored.lease_on(name) {
-                allowed.ends.insert(lease.generation, false);
+                allowed.ends.insert(lease.generation, End::Released);
                 term.count("change: a seek ends a lease");
             }
         })
@@ -121,6 +121,8 @@ impl Term {
         expect: impl FnOnce(&mut Self, &mut Allowed),
     ) -> Check {
         self.trace.line(format_args!("{what}"));
+        // Most of these requests can end a delay early.
+        self.asked_delays.values_mut().for_each(|until| *until = NodeTime(0));
         let (result, durable) = match submitted {
             Ok(result) => result.into_parts(),
             Err(error) => return self.note_error(&error),

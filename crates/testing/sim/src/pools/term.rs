@@ -38,6 +38,8 @@ pub(crate) struct Term {
     /// The cursors, as the accepted requests have set them.
     pub(super) acked: BTreeMap<StreamId, Offset>,
     pub(super) stalls: BTreeMap<StreamId, u64>,
+    /// Until when streams must not get a lease, because their workers have asked for a delay.
+    pub(super) asked_delays: BTreeMap<StreamId, NodeTime>,
     /// The streams that are certainly ready, each with those that have got a lease before it.
     pub(super) ready: BTreeMap<StreamId, BTreeSet<StreamId>>,
     pub(super) replies: Vec<Reply>,
@@ -51,8 +53,19 @@ pub(super) struct Allowed {
     pub(super) changes: bool,
     /// It may change something only while this lease runs.
     pub(super) lease: Option<LeaseName>,
-    /// The generations of the leases that it ends, and whether each end can be a stall.
-    pub(super) ends: BTreeMap<u64, bool>,
+    /// The generations of the leases that it ends, and how.
+    pub(super) ends: BTreeMap<u64, End>,
+}
+
+/// How a lease ends.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum End {
+    /// It is no stall.
+    Released,
+    /// It is a stall unless the cursor has moved.
+    Done,
+    /// It is a stall, after which the worker may have asked for a delay of some milliseconds.
+    Failed(Option<u64>),
 }
 
 /// Returns the answer to a request, once that may be sent.
@@ -107,6 +120,7 @@ impl Term {
             stored,
             version,
             stalls: BTreeMap::new(),
+            asked_delays: BTreeMap::new(),
             ready: BTreeMap::new(),
             replies: Vec::new(),
             log,
@@ -151,7 +165,9 @@ impl Term {
         while step() {}
         self.check_log(&Allowed::default())?;
         for id in self.stored.tails.values().map(|tail| tail.stream).filter(|_| is_complete) {
-            if self.stored.needs_lease(id) && self.stalls.get(&id) < Some(&STALLS_DELAYED) {
+            let may_be_delayed = self.stalls.get(&id) >= Some(&STALLS_DELAYED)
+                || self.asked_delays.contains_key(&id);
+            if self.stored.needs_lease(id) && !may_be_delayed {
                 self.ready.entry(id).or_default();
             }
         }
@@ -262,6 +278,9 @@ impl Term {
         if !(is_new && is_current && stored.is_pending(id)) {
             return violation!("{lease:?} begins in {stored:?}");
         }
+        if self.asked_delays.remove(&id).is_some_and(|until| lease.since < until) {
+            return violation!("{lease:?} begins during the delay that its worker has asked for");
+        }
         self.ready.remove(&id);
         for (waiting, passed) in &mut self.ready {
             if !passed.insert(id) {
@@ -277,19 +296,34 @@ impl Term {
             return violation!("the lease {generation} ends twice");
         };
         let (now, deadline) = (self.engine.now().node, self.deadlines[&generation]);
-        let can_stall = match allowed.ends.get(&generation) {
-            Some(can_stall) => *can_stall,
+        let end = match allowed.ends.get(&generation) {
+            Some(end) => *end,
             None if now < deadline => {
                 return violation!("{lease:?} expires at {now:?}, before {deadline:?}");
             }
             None => {
                 self.count("log: a lease expires");
-                true
+                End::Failed(None)
             }
         };
         let id = lease.tail.stream;
-        if can_stall && self.stored.is_pending(id) && self.stored.cursor(id) == lease.acked {
+        let (is_pending, cursor) = (self.stored.is_pending(id), self.stored.cursor(id));
+        let has_moved = cursor != lease.acked;
+        if is_pending && end != End::Released && !(end == End::Done && has_moved) {
             *self.stalls.entry(id).or_default() += 1;
+        }
+        if let End::Failed(Some(ms)) = end
+            && is_pending
+        {
+            self.count("ack: a worker asks for a delay");
+            self.asked_delays.insert(id, now.plus(ms));
+        }
+        if is_pending && has_moved && cursor < Some(lease.tail.offset) {
+            match allowed.ends.get(&generation) {
+                Some(End::Done) => self.count("ack: a turn ends early"),
+                Some(End::Failed(_)) => self.count("ack: a turn fails after progress"),
+                Some(End::Released) | None => {}
+            }
         }
         let successor = self.stored.tails.get(&lease.tail.name).filter(|it| it.stream != id);
         if successor.is_some_and(|it| self.stored.is_pending(it.stream)) {

@@ -5,20 +5,23 @@ use std::sync::Arc;
 
 use headwater_core::ids::Offset;
 use headwater_core::refusal::{Refusal, SubscriptionRefusal};
-use headwater_core::subscription::{Ack, Position, Update};
+use headwater_core::subscription::{Ack, Position, TurnFailure, Update};
 use headwater_core::values::Tail;
 use headwater_engine::{Acknowledged, Durable, DurableResult, PoolWake};
 
 use super::Bug;
 use super::history::Wake;
 use super::stored::pool_name;
-use super::term::{Allowed, Term, when_durable};
+use super::term::{Allowed, End, Term, when_durable};
 use super::writes::MESSAGE_BYTES;
 use crate::oracle::subscription::equal;
 use crate::oracle::{Check, violation};
 
 /// The most wakes of one request.
 const WAKES_A_REQUEST: usize = 3;
+
+/// The delay for which workers ask.
+const RETRY_AFTER_MS: u64 = 1_500;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Verb {
@@ -153,7 +156,10 @@ impl Term {
             let any = Offset(self.rng.below(wake.tail.0 / MESSAGE_BYTES + 3) * MESSAGE_BYTES);
             let offset = *self.rng.pick(&[None, Some(any), Some(wake.tail), Some(wake.tail)]);
             let done = verb == Verb::Release || (verb == Verb::Ack && !self.rng.one_in(3));
-            acks.push(self.ack_of(wake, offset.filter(|_| verb == Verb::Ack), done));
+            let error = self.rng.one_in(4).then_some("Error: the handler has failed");
+            let failure = TurnFailure::new(error, self.rng.one_in(6).then_some(RETRY_AFTER_MS));
+            let ack = self.ack_of(wake, offset.filter(|_| verb == Verb::Ack), done);
+            acks.push(Ack { failure: failure.filter(|_| done && verb == Verb::Ack), ..ack });
             if self.stored.running(&wake.lease).is_none() && !self.rng.one_in(3) {
                 self.history.borrow_mut().wakes.retain(|it| it.lease != wake.lease);
             }
@@ -163,7 +169,7 @@ impl Term {
 
     fn ack_of(&self, wake: &Wake, offset: Option<Offset>, done: bool) -> Ack<Position> {
         let offsets = offset.map(|offset| self.position(&wake.stream, offset));
-        Ack { fence: wake.fence.clone(), offsets: offsets.into_iter().collect(), done }
+        Ack::new(wake.fence.clone(), offsets.into_iter().collect(), done)
     }
 
     fn expect(&self, wake: &Wake, ack: &Ack<Position>) -> Verdict {
@@ -233,7 +239,12 @@ impl Term {
             let lease = self.stored.running(&wake.lease).filter(|_| *result != Verdict::Invalid);
             let Some(lease) = lease else { continue };
             self.deadlines.insert(lease.generation, self.engine.now().node.plus(lease.ttl_ms));
-            allowed.ends.extend(ack.done.then_some((lease.generation, verb == Verb::Ack)));
+            let end = match &ack.failure {
+                Some(failure) => End::Failed(failure.retry_after_ms),
+                None if verb == Verb::Ack => End::Done,
+                None => End::Released,
+            };
+            allowed.ends.extend(ack.done.then_some((lease.generation, end)));
             let moves = |it: &&Position| *result == Verdict::Accepted && it.offset > Offset::ZERO;
             let cursor = ack.offsets.iter().find(moves).map(|it| (lease.tail.stream, it.offset));
             self.acked.extend(cursor);

@@ -10,7 +10,7 @@ use headwater_core::state::Now;
 use headwater_core::subscription::{Ack, Update};
 use headwater_core::values::{Destination, SubscriptionConfig};
 use headwater_core::webhook_url::WebhookUrl;
-use headwater_engine::Lease;
+use headwater_engine::Wake;
 
 use super::Workload;
 use crate::model::{Action, Model, Request, Subscription};
@@ -61,9 +61,9 @@ impl Workload {
     }
 
     /// The ack of a worker that has processed all, a part or nothing, or that has a bug.
-    pub(crate) fn ack(&mut self, model: &Model, lease: &Lease) -> Ack {
+    pub(crate) fn ack(&mut self, model: &Model, wake: &Wake) -> Ack {
         let mut offsets = Vec::new();
-        for link in &lease.links {
+        for link in &wake.links {
             let offset = match self.rng.below(8) {
                 0..=3 => link.tail,
                 4 => link.read_from().unwrap_or_default(),
@@ -72,11 +72,11 @@ impl Workload {
             };
             offsets.push((link.name.clone(), offset));
         }
-        let other = self.stream_in(lease.name.bucket());
+        let other = self.stream_in(wake.name.bucket());
         if self.rng.one_in(6) && offsets.iter().all(|(name, _)| *name != other) {
             offsets.push((other.clone(), self.offset(model, &other)));
         }
-        Ack { fence: lease.fence.clone(), offsets, done: !self.rng.one_in(3) }
+        Ack::new(wake.fence.clone(), offsets, !self.rng.one_in(3))
     }
 
     /// Creates an open stream without a lifetime.

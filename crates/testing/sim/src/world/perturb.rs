@@ -4,7 +4,7 @@ use headwater_core::command::Command;
 use headwater_core::ids::{Offset, SubscriptionName};
 use headwater_core::subscription::{Ack, Attempt, Backlog, Position, SubscriptionCommand, Verb};
 use headwater_core::values::{Secret, Tail};
-use headwater_engine::Lease;
+use headwater_engine::Wake;
 
 use super::World;
 use crate::bug::Bug;
@@ -50,9 +50,9 @@ impl World {
         ack
     }
 
-    pub(super) fn perturb_lease(&self, lease: &mut Lease) {
+    pub(super) fn perturb_wake(&self, wake: &mut Wake) {
         if self.bug == Some(Bug::DiscardNotReported) {
-            for link in &mut lease.links {
+            for link in &mut wake.links {
                 link.acked = link.read_from();
             }
         }

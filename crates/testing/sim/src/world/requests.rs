@@ -5,8 +5,9 @@ use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 
 use headwater_core::ids::{StreamName, SubscriptionName};
+use headwater_core::position::ReadStart;
 use headwater_core::refusal::Refusal;
-use headwater_core::subscription::{Ack, Position};
+use headwater_core::subscription::{Ack, LinkStart, Position, SeekCursor};
 use headwater_core::values::{self, Definition, Secret, SubscriptionConfig};
 use headwater_engine::{DurableResult, EngineError};
 
@@ -103,7 +104,12 @@ impl World {
             Request::Ack(ack) => engine.subscriptions.prepare_ack(name, &ack.offsets),
             Request::Seek(cursors) => {
                 cursors.iter().try_for_each(|(stream, _)| self.decide_age(stream))?;
-                engine.subscriptions.prepare_seek(cursors)
+                let cursors = cursors.iter().cloned().map(|(name, offset)| SeekCursor {
+                    name,
+                    to: ReadStart::Offset(offset),
+                    expected: None,
+                });
+                engine.subscriptions.prepare_seek(&cursors.collect::<Vec<_>>())
             }
             _ => return Ok(Some(Ok(Vec::new()))),
         };
@@ -138,7 +144,7 @@ impl World {
             Request::Seek(_) => plain_reply(engine.subscriptions.seek(name, positions, None)?),
             Request::Release(fence) => plain_reply(engine.subscriptions.release(name, fence)?),
             Request::Ack(Ack { fence, done, .. }) => {
-                let ack = self.perturb_ack(name, Ack { fence, offsets: positions, done });
+                let ack = self.perturb_ack(name, Ack::new(fence, positions, done));
                 reply(engine.subscriptions.acknowledge(name, ack)?, |acked| acked.skipped.clone())
             }
         })
@@ -155,9 +161,13 @@ impl World {
             Arc::new(Definition { config, created_at, secret, server_url: String::new() });
         let new = values::Subscription::new(Arc::clone(&definition));
         let (mut cursors, mut after) = (Vec::new(), String::new());
-        while let Some(next) =
-            engine.subscriptions.collect_cursors(name, &new, &after, &mut cursors)
-        {
+        while let Some(next) = engine.subscriptions.collect_cursors(
+            name,
+            &new,
+            LinkStart::Default,
+            &after,
+            &mut cursors,
+        ) {
             after = next;
         }
         engine.subscriptions.create(name, definition, cursors, None)

@@ -4,7 +4,7 @@
 use headwater_core::ids::Lsn;
 use headwater_core::subscription::WebhookResult;
 use headwater_core::values::Destination;
-use headwater_engine::{Delivery, Lease};
+use headwater_engine::{Delivery, Wake};
 
 use super::World;
 use crate::bug::Bug;
@@ -30,8 +30,8 @@ impl World {
     /// Takes all requests that are due.
     pub(super) fn start_webhooks(&mut self) -> Check {
         while let Some(delivery) = self.engine().subscriptions.next_delivery() {
-            let context = format!("webhook of {}", delivery.lease.name);
-            self.trace.line(format_args!("{context}: {:?}", delivery.lease.fence));
+            let context = format!("webhook of {}", delivery.wake.name);
+            self.trace.line(format_args!("{context}: {:?}", delivery.wake.fence));
             self.absorb()?;
             self.start_webhook(delivery).map_err(|wrong| wrong.prefixed(&context))?;
         }
@@ -39,8 +39,8 @@ impl World {
     }
 
     fn start_webhook(&mut self, mut delivery: Delivery) -> Check {
-        let needs = self.hand_over(&mut delivery.lease)?;
-        let Lease { name, fence, .. } = &delivery.lease;
+        let needs = self.hand_over(&mut delivery.wake)?;
+        let Wake { name, fence, .. } = &delivery.wake;
         let subscription = self.history.live.subscriptions[name].clone();
         self.check_attempt(&subscription)?;
         equal(
@@ -79,7 +79,7 @@ impl World {
             return self.answer_webhook(at, Some(WebhookResult::Done));
         }
         let Webhook { delivery, needs, .. } = &self.clients.webhooks[at];
-        self.add_worker(delivery.lease.clone(), *needs);
+        self.add_worker(delivery.wake.clone(), *needs);
         if self.rng.one_in(2) {
             self.work()?;
         }
@@ -93,42 +93,42 @@ impl World {
     pub(super) fn answer_webhook(&mut self, at: usize, result: Option<WebhookResult>) -> Check {
         let engine = self.engine();
         let Webhook { delivery, .. } = self.clients.webhooks.remove(at);
-        let lease = delivery.lease.clone();
-        self.trace.line(format_args!("webhook of {} {:?}: {result:?}", lease.name, lease.fence));
-        let after = self.expect_answer(&lease, result);
+        let wake = delivery.wake.clone();
+        self.trace.line(format_args!("webhook of {} {:?}: {result:?}", wake.name, wake.fence));
+        let after = self.expect_answer(&wake, result);
         engine.subscriptions.finish_delivery(delivery, result.ok_or_else(|| "status 500".into()));
         match after.map(|after| (after, self.next_group())) {
             Some((after, Some(group))) => {
-                self.store_subscription(&lease.name, Some(after), &group)?;
+                self.store_subscription(&wake.name, Some(after), &group)?;
             }
             Some(_) if self.was_tight || self.has_disk_failed() => {
                 self.sometimes("webhook answer not stored");
             }
-            Some(_) => return violation!("{}: the answer to a webhook was not logged", lease.name),
+            Some(_) => return violation!("{}: the answer to a webhook was not logged", wake.name),
             None => {}
         }
         // If its lease is over, the request has failed.
-        self.clients.answering = Some(lease.fence.wake_id);
+        self.clients.answering = Some(wake.fence.wake_id);
         self.absorb()?;
         self.clients.answering = None;
-        check_stored(&engine, &self.history.live, &lease.name)
+        check_stored(&engine, &self.history.live, &wake.name)
     }
 
     /// The subscription after an answer, if that changes it.
     fn expect_answer(
         &mut self,
-        lease: &Lease,
+        wake: &Wake,
         result: Option<WebhookResult>,
     ) -> Option<Subscription> {
-        let (mut it, now) = (self.history.live.subscriptions.get(&lease.name)?.clone(), self.now());
-        if it.wakes.fence(now).as_ref() != Some(&lease.fence) {
+        let (mut it, now) = (self.history.live.subscriptions.get(&wake.name)?.clone(), self.now());
+        if it.wakes.fence(now).as_ref() != Some(&wake.fence) {
             self.sometimes("webhook answered after its wake");
             return None;
         }
         match result {
             Some(WebhookResult::Done) => {
                 // Only what this receiver was told is acknowledged.
-                for link in &lease.links {
+                for link in &wake.links {
                     let is_pending =
                         |id: &_| it.cursors.get(id).copied().unwrap_or(0) < link.tail.0;
                     let stream = link.stream.filter(|id| it.links(&link.name) && is_pending(id));

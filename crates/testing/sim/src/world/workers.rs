@@ -2,14 +2,14 @@
 
 use headwater_core::ids::{Lsn, SubscriptionName};
 use headwater_core::subscription::Ack;
-use headwater_engine::Lease;
+use headwater_engine::Wake;
 
 use super::World;
 use super::act::code;
 use super::wakes::parse_event;
 use crate::history::Key;
 use crate::model::Request;
-use crate::oracle::subscription::{check_lease, equal};
+use crate::oracle::subscription::{check_wake, equal};
 use crate::oracle::{Check, violation};
 
 /// With more workers, the oldest one dies.
@@ -17,7 +17,7 @@ const WORKERS_MAX: usize = 4;
 
 /// A worker with a wake, which may have ended.
 pub(super) struct Worker {
-    pub(super) lease: Lease,
+    pub(super) wake: Wake,
     /// It has the wake once the log is durable up to here. `None` after a restart.
     pub(super) needs: Option<Lsn>,
 }
@@ -82,15 +82,15 @@ impl World {
         let subscription = self.history.live.subscriptions.get(name);
         let may_be_narrow = subscription.is_some_and(|found| found.wakes.may_be_narrow());
         match (got, expected) {
-            (Ok(mut lease), Ok(pending))
+            (Ok(mut wake), Ok(pending))
                 if may_be_narrow
-                    || pending.iter().all(|it| lease.links.iter().any(|link| link.name == *it)) =>
+                    || pending.iter().all(|it| wake.links.iter().any(|link| link.name == *it)) =>
             {
-                let needs = self.hand_over(&mut lease)?;
+                let needs = self.hand_over(&mut wake)?;
                 self.clients
                     .replies
                     .push((Box::new(move || matches!(result.poll(), Ok(Some(_)))), needs));
-                self.add_worker(lease, needs);
+                self.add_worker(wake, needs);
             }
             (Err("NO_PENDING_WORK"), Ok(pending)) if pending.is_empty() => {}
             (Err(got), Err(expected)) => {
@@ -105,10 +105,10 @@ impl World {
     }
 
     /// Checks a wake for a worker or a receiver. Returns the position that it depends on.
-    pub(super) fn hand_over(&mut self, lease: &mut Lease) -> Check<Lsn> {
-        self.perturb_lease(lease);
-        check_lease(&self.history.live, lease, self.now())?;
-        for link in &lease.links {
+    pub(super) fn hand_over(&mut self, wake: &mut Wake) -> Check<Lsn> {
+        self.perturb_wake(wake);
+        check_wake(&self.history.live, wake, self.now())?;
+        for link in &wake.links {
             match link.discarded() {
                 Some(range) if range.end == link.tail => {
                     self.sometimes("wake with all messages discarded");
@@ -117,16 +117,16 @@ impl World {
                 None => {}
             }
         }
-        let streams = lease.links.iter().map(|link| Key::Stream(link.name.clone()));
-        let keys: Vec<_> = streams.chain([Key::Subscription(lease.name.clone())]).collect();
+        let streams = wake.links.iter().map(|link| Key::Stream(link.name.clone()));
+        let keys: Vec<_> = streams.chain([Key::Subscription(wake.name.clone())]).collect();
         Ok(self.history.touched(&keys))
     }
 
-    pub(super) fn add_worker(&mut self, lease: Lease, needs: Lsn) {
+    pub(super) fn add_worker(&mut self, wake: Wake, needs: Lsn) {
         if self.clients.workers.len() == WORKERS_MAX {
             self.clients.workers.remove(0);
         }
-        self.clients.workers.push(Worker { lease, needs: Some(needs) });
+        self.clients.workers.push(Worker { wake, needs: Some(needs) });
     }
 
     /// Lets a worker acknowledge, release or die. Some go on after their wake has ended.
@@ -143,7 +143,7 @@ impl World {
             self.commit_all()?;
         }
         let worker = self.clients.workers.remove(at);
-        let Lease { name, fence, .. } = &worker.lease;
+        let Wake { name, fence, .. } = &worker.wake;
         if self.down || self.rng.one_in(10) {
             return Ok(());
         }
@@ -154,11 +154,11 @@ impl World {
             self.sometimes("lease used after a restart");
         }
         let request = if !self.rng.one_in(self.clients.failure_odds) {
-            Request::Ack(self.workload.ack(&self.history.live, &worker.lease))
-        } else if worker.lease.definition.config.wake_stream().is_some() {
+            Request::Ack(self.workload.ack(&self.history.live, &worker.wake))
+        } else if worker.wake.definition.config.wake_stream().is_some() {
             Request::Release(fence.clone())
         } else {
-            Request::Ack(Ack { fence: fence.clone(), offsets: Vec::new(), done: true })
+            Request::Ack(Ack::new(fence.clone(), Vec::new(), true))
         };
         self.request(name, &request)?;
         self.perturb_delay(name);
@@ -173,12 +173,9 @@ impl World {
     /// Lets all workers acknowledge all that they were given.
     pub(super) fn finish_work(&mut self) -> Check {
         self.commit_all()?;
-        for Worker { lease, .. } in std::mem::take(&mut self.clients.workers) {
-            let offsets = lease.links.into_iter().map(|link| (link.name, link.tail)).collect();
-            self.request(
-                &lease.name,
-                &Request::Ack(Ack { fence: lease.fence, offsets, done: true }),
-            )?;
+        for Worker { wake, .. } in std::mem::take(&mut self.clients.workers) {
+            let offsets = wake.links.into_iter().map(|link| (link.name, link.tail)).collect();
+            self.request(&wake.name, &Request::Ack(Ack::new(wake.fence, offsets, true)))?;
         }
         Ok(())
     }

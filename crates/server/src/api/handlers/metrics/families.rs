@@ -276,7 +276,7 @@ fn subscriptions(owner: &OwnerHandle, stats: &SubscriptionStats) -> [Family; 9] 
         counter("headwater_subscription_delivery_failures", by("type", failures))
             .help("Attempts that failed and will be retried."),
         gauge("headwater_subscription_oldest_pending_seconds", seconds(stats.oldest_pending_ms))
-            .help("Longest time that a subscription has had pending messages without an ack."),
+            .help("Longest wait of pending messages for an ack, or for a pool to catch up."),
         gauge("headwater_webhooks_in_flight", one(stats.in_flight as u64))
             .help("Webhook requests in progress."),
         gauge("headwater_retention_waiting_streams", by("reason", waiting))
@@ -291,7 +291,7 @@ fn pools(SubscriptionStats { pools, counts, .. }: &SubscriptionStats) -> [Family
         gauge("headwater_pool_leased_streams", one(pools.leases as u64))
             .help("Streams that a worker of a pool holds."),
         gauge("headwater_pool_failing_streams", one(pools.failing_streams as u64))
-            .help("Streams whose last two or more wakes have acknowledged nothing."),
+            .help("Streams of pools that have failed twice or more in a row."),
         gauge("headwater_pool_oldest_lease_seconds", seconds(pools.oldest_lease_ms))
             .help("Age of the oldest lease. A handler that hangs keeps its lease."),
         gauge("headwater_pool_waiting_claims", one(pools.waiting_claims as u64))
@@ -300,7 +300,7 @@ fn pools(SubscriptionStats { pools, counts, .. }: &SubscriptionStats) -> [Family
         counter("headwater_pool_expired_leases", one(counts.expired_leases))
             .help("Leases that have ended for lack of heartbeats."),
         counter("headwater_pool_stalls", one(counts.stalls))
-            .help("Leases that have expired or finished without acknowledging anything."),
+            .help("Leases that have expired, or ended with an error or without progress."),
     ]
 }
 

@@ -8,7 +8,7 @@ use headwater_contract::{self as contract, PoolWakes};
 use headwater_core::ids::SubscriptionName;
 use headwater_core::subscription::Ack;
 use headwater_core::wire::lease;
-use headwater_engine::{DurableResult, Lease, PoolWake, WaitingClaim, wait_for_disk};
+use headwater_engine::{DurableResult, PoolWake, WaitingClaim, Wake, wait_for_disk};
 use http::StatusCode;
 use tokio::time::Instant;
 
@@ -53,20 +53,20 @@ pub(crate) async fn claim(
     }
     settle_pending(owner, &name).await;
     let claim = || owner.engine.subscriptions.claim(&name, &worker);
-    let lease = wait_for_disk(claim).await?.wait().await??;
+    let wake = wait_for_disk(claim).await?.wait().await??;
     // Links may have been added since the check above.
-    check_streams(permissions, lease.links.iter().map(|link| &link.name))?;
-    Ok(respond::json(StatusCode::OK, &wake_json(owner, head, &lease)))
+    check_streams(permissions, wake.links.iter().map(|link| &link.name))?;
+    Ok(respond::json(StatusCode::OK, &wake_json(owner, head, &wake)))
 }
 
-fn wake_json(owner: &OwnerHandle, head: &Head, lease: &Lease) -> contract::Lease {
+fn wake_json(owner: &OwnerHandle, head: &Head, wake: &Wake) -> contract::Lease {
     let parent = principal(head).map(Principal::reference);
     contract::Lease {
-        wake_id: lease.fence.wake_id.clone(),
-        generation: lease.fence.generation,
-        token: token::issue(lease, parent.as_deref(), owner.engine.now().node),
-        streams: links_json(&lease.links, owner.handle.salt()),
-        lease_ttl_ms: lease.definition.config.lease_ttl_ms,
+        wake_id: wake.fence.wake_id.clone(),
+        generation: wake.fence.generation,
+        token: token::issue(wake, parent.as_deref(), owner.engine.now().node),
+        streams: links_json(&wake.links, owner.handle.salt()),
+        lease_ttl_ms: wake.definition.config.lease_ttl_ms,
     }
 }
 
@@ -161,7 +161,7 @@ struct Unsent<'a> {
 
 impl Drop for Unsent<'_> {
     fn drop(&mut self) {
-        let release = |it: PoolWake| Ack { fence: it.wake.fence, offsets: Vec::new(), done: true };
+        let release = |it: PoolWake| Ack::new(it.wake.fence, Vec::new(), true);
         let releases: Vec<_> = self.wakes.drain(..).map(release).collect();
         if !releases.is_empty() {
             let released = self.owner.engine.subscriptions.release_leases(self.pool, &releases);

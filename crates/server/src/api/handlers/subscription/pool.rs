@@ -4,7 +4,7 @@
 use headwater_contract::{AckResult, WakeResult, WakeResults};
 use headwater_core::ids::{Offset, StreamName, SubscriptionName};
 use headwater_core::refusal::{Refusal, SubscriptionRefusal};
-use headwater_core::subscription::{Ack, Position};
+use headwater_core::subscription::Ack;
 use headwater_core::wire::subscription::WakeBodies;
 use headwater_engine::{Acknowledged, wait_for_disk};
 use http::StatusCode;
@@ -50,9 +50,9 @@ pub(super) async fn ack(
     let WakeBodies { acks, incarnations, is_list } = read?;
     let prepared = owner.engine.subscriptions.prepare_ack(name, &all_offsets(&acks));
     let mut positions = locate_all(owner, name, prepared).await?.into_iter().zip(incarnations);
-    let located = acks.into_iter().map(|Ack { fence, offsets, done }| {
+    let located = acks.into_iter().map(|Ack { fence, offsets, done, failure }| {
         let (offsets, replaced) = without_replaced(owner, positions.by_ref().take(offsets.len()));
-        (Ack { fence, offsets, done }, replaced)
+        (Ack { fence, offsets, done, failure }, replaced)
     });
     let (acks, replaced): (Vec<_>, Vec<_>) = located.unzip();
     let acknowledge = || owner.engine.subscriptions.acknowledge_leases(name, &acks);
@@ -75,7 +75,7 @@ pub(super) async fn release(
     let bodies = read_body(owner, &mut call, name, |body| body.pool_releases(name)).await?;
     check_fences(generation, &bodies)?;
     refuse_acks_in_release(owner, name, &all_offsets(&bodies.acks)).await?;
-    let end = |ack: Ack| Ack::<Position> { fence: ack.fence, offsets: Vec::new(), done: true };
+    let end = |ack: Ack| Ack::new(ack.fence, Vec::new(), true);
     let releases: Vec<_> = bodies.acks.into_iter().map(end).collect();
     let release = || owner.engine.subscriptions.release_leases(name, &releases);
     let results = wait_for_disk(release).await?.wait().await??;
@@ -126,7 +126,7 @@ fn all_offsets(acks: &[Ack]) -> Vec<(StreamName, Offset)> {
     acks.iter().flat_map(|ack| &ack.offsets).cloned().collect()
 }
 
-/// The response with all results, or that of the only wake. A success has the status `success`.
+/// The response with all results, or with the result of the only wake. A success has the status `success`.
 fn reply(
     mut results: impl Iterator<Item = Result<AckResult, Refusal>>,
     is_list: bool,

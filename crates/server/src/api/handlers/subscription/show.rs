@@ -1,8 +1,8 @@
 //! Shows and lists subscriptions (`protocol.md` §25).
 
 use headwater_contract::{
-    self as contract, Page, Quota, SubscriptionEntry, SubscriptionListing, SubscriptionQuotas,
-    SubscriptionState, SubscriptionType, Webhook, WebhookSigning,
+    self as contract, LinkedStream, Page, Quota, SubscriptionEntry, SubscriptionListing,
+    SubscriptionQuotas, SubscriptionState, SubscriptionType, Webhook, WebhookSigning,
 };
 use headwater_core::access::{Action, Subject};
 use headwater_core::ids::{BucketId, NodeTime, SubscriptionName};
@@ -16,6 +16,7 @@ use headwater_engine::{PoolStream, SubscriptionStatus};
 use http::StatusCode;
 
 use super::access::{check_streams, may_see, visible_subscription};
+use super::pending_messages::add_pending_messages;
 use super::permissions::SubscriberPermissions;
 use super::{or_refuse, settle_pending};
 use crate::api::{App, Call};
@@ -61,18 +62,22 @@ pub(super) async fn with_links(
     check_streams(permissions, links.iter().map(|link| &link.name))?;
     let mut streams = links_json(&links, owner.handle.salt());
     let of_pool = subscriptions.pool_streams_now(name, &links);
+    let uncounted = links.iter().enumerate();
+    let uncounted = uncounted.filter_map(|(at, it)| Some((at, subscriptions.uncounted_now(it)?)));
+    let uncounted: Vec<_> = uncounted.collect();
     let describer = Describer::new(owner, app, head, name.bucket()).await?;
-    for (stream, PoolStream { holder, attempt }) in streams.iter_mut().zip(of_pool) {
-        stream.holder = Some(holder.as_ref().map(|(worker, _)| (**worker).to_owned()));
-        stream.leased_since = Some(holder.map(|(_, since)| describer.time(since)));
-        stream.attempt = Some(attempt);
+    for (stream, state) in streams.iter_mut().zip(of_pool) {
+        describer.add_pool_state(stream, state);
     }
+    // All that the response shows has been read by now, and is durable after this wait.
+    let uncounted = owner.engine.log.after_whole_log(Ok(uncounted)).wait().await??;
+    Box::pin(add_pending_messages(owner, name.bucket(), uncounted, &mut streams)).await;
     let shown = contract::Subscription {
         entry: describer.describe(&status),
         streams,
         page: Page::new(links.last().filter(|_| has_more).map(|it| it.name.local().to_owned())),
     };
-    Ok(owner.engine.log.after_whole_log(Ok(respond::json(StatusCode::OK, &shown))).wait().await??)
+    Ok(respond::json(StatusCode::OK, &shown))
 }
 
 /// At least `count` links after the name `after`, if there are as many.
@@ -166,6 +171,17 @@ impl Describer {
 
     fn time(&self, at: NodeTime) -> String {
         rfc3339(wall_at(&self.steps, at))
+    }
+
+    fn add_pool_state(&self, stream: &mut LinkedStream, state: PoolStream) {
+        let PoolStream { holder, attempt, last_stall } = state;
+        stream.holder = Some(holder.as_ref().map(|(worker, _)| (**worker).to_owned()));
+        stream.leased_since = Some(holder.map(|(_, since)| self.time(since)));
+        stream.attempt = Some(attempt);
+        if stream.has_pending {
+            stream.last_worker = Some(last_stall.as_ref().map(|last| (*last.worker).to_owned()));
+            stream.last_error = Some(last_stall.and_then(|last| last.error).map(String::from));
+        }
     }
 
     fn describe(&self, status: &SubscriptionStatus) -> SubscriptionEntry {

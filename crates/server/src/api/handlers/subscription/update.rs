@@ -50,7 +50,7 @@ pub(crate) async fn seek(
     let check_bucket = owner.handle.same_bucket(name.bucket());
     let status = visible_subscription(owner, permissions, &name).await?;
     or_refuse(owner, paused.check(status.progress.is_paused).map_err(Into::into)).await?;
-    check_streams(permissions, cursors.iter().map(|(stream, _)| stream))?;
+    check_streams(permissions, cursors.iter().map(|cursor| &cursor.name))?;
     let (positions, replaced) =
         locate(owner, &name, owner.engine.subscriptions.prepare_seek(&cursors), incarnations)
             .await?;

@@ -50,7 +50,7 @@ async fn acknowledge(
     name: &SubscriptionName,
     generation: u64,
 ) -> HandlerResult {
-    let (Ack { fence, offsets, done }, incarnations) =
+    let (Ack { fence, offsets, done, .. }, incarnations) =
         read_body(owner, &mut call, name, |body| Ok((body.ack()?, body.incarnations("acks")?)))
             .await?;
     check_fence(generation, &fence)?;
@@ -60,7 +60,7 @@ async fn acknowledge(
     if done {
         settle_pending(owner, name).await;
     }
-    let ack = Ack { fence, offsets, done };
+    let ack = Ack::new(fence, offsets, done);
     let acknowledge = || owner.engine.subscriptions.acknowledge(name, ack.clone());
     let pending = wait_for_disk(acknowledge).await?;
     let acked = pending.wait().await??;

@@ -60,7 +60,7 @@ fn delays_grow_to_about_a_minute_and_no_message_is_skipped() {
 }
 
 #[test]
-fn an_expiry_is_a_stall_unless_the_cursor_has_moved() {
+fn an_expiry_is_a_stall_even_after_progress_which_resets_the_count() {
     let (server, clock) = pending(&["in.a"]);
     server.write("in.a", "two");
     let expire = || {
@@ -71,10 +71,11 @@ fn an_expiry_is_a_stall_unless_the_cursor_has_moved() {
     let second = expire();
     assert_eq!(second["attempt"], 2);
     server.send(ack(&second, Some(3), false)).expect(200);
-    assert_eq!(expire()["attempt"], 1);
     assert_eq!(expire()["attempt"], 2);
     clock.pass(LEASE);
     assert!(SUB.failure(&server).ends_with("its last lease has expired"));
+    let expired = json!({ "last_error": "its last lease has expired", "last_worker": "first" });
+    has_members(&SUB.show(&server)["streams"][0], &expired);
 }
 
 #[test]

@@ -1,7 +1,7 @@
 //! Pools: the lease of each name, the queue of the other pending streams, and how responses show
 //! them. The server chooses the jitter of a delay, and the order of streams that arrive together.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
 
 use serde_json::{Value, json};
@@ -15,6 +15,9 @@ use crate::model::{Live, Stream};
 /// A stream with this many stalls is delayed, and makes its pool `failed`.
 const STALLS_FAILING: u32 = 2;
 
+/// The longest delay that a worker can ask for.
+const RETRY_AFTER_MS_MAX: u64 = 3_600_000;
+
 /// The state that only a pool has.
 #[derive(Debug, Clone, Default)]
 pub struct Pool {
@@ -25,9 +28,19 @@ pub struct Pool {
     /// The pending streams without a lease, by their id.
     pub(super) queue: BTreeMap<u64, Waiting>,
     /// By the id of their stream.
-    pub(super) stalls: BTreeMap<u64, u32>,
+    pub(super) stalls: BTreeMap<u64, Stalls>,
+    /// The ids of the streams whose last turn has ended before the tail of its wake.
+    pub(super) lagging: BTreeSet<u64>,
     /// Counts the times at which the server has been idle.
     pub(super) turn: u64,
+}
+
+/// The stalls of a stream since its cursor has moved.
+#[derive(Debug, Clone)]
+pub(super) struct Stalls {
+    count: u32,
+    last_worker: String,
+    last_error: Value,
 }
 
 /// A wake of a pool, as the server has sent it.
@@ -72,10 +85,12 @@ pub(super) enum Arrival {
     OlderMessages,
 }
 
-/// Whether the end of a lease without progress is a stall.
-#[derive(Clone, Copy, PartialEq)]
-pub(super) enum End {
-    MayStall,
+/// How a lease ends.
+#[derive(Clone, Copy)]
+pub(super) enum End<'a> {
+    /// With this body of an ack.
+    Done(&'a Value),
+    Expired,
     Released,
 }
 
@@ -96,7 +111,7 @@ impl Pool {
     }
 
     pub(super) fn attempt(&self, id: u64) -> u32 {
-        self.stalls.get(&id).unwrap_or(&0) + 1
+        self.stalls.get(&id).map_or(0, |stalls| stalls.count) + 1
     }
 
     pub(super) fn forget_stalls(&mut self, id: u64) {
@@ -114,9 +129,34 @@ impl Pool {
     pub(super) fn restart(&mut self, now: u64) {
         self.queue.clear();
         self.stalls.clear();
+        self.lagging.clear();
         for lease in self.leases.values_mut() {
             lease.until = now + lease.ttl_ms;
         }
+    }
+
+    /// Counts the end of a lease if it is a stall. Returns when the delay of its stream may end.
+    fn note_stall(
+        &mut self,
+        lease: &Lease,
+        end: End<'_>,
+        has_moved: bool,
+        now: u64,
+    ) -> Option<RangeInclusive<u64>> {
+        let (last_error, asked_ms) = match end {
+            End::Done(ack) => (ack["error"].clone(), ack["retry_after_ms"].as_u64()),
+            End::Expired => (ANY.into(), None),
+            End::Released => return None,
+        };
+        if has_moved && last_error.is_null() && asked_ms.is_none() {
+            return None;
+        }
+        let (count, last_worker) = (self.attempt(lease.stream), lease.holder.clone());
+        self.stalls.insert(lease.stream, Stalls { count, last_worker, last_error });
+        let own = count.checked_sub(STALLS_FAILING).map(|earlier| delay_window(earlier, now));
+        let asked = asked_ms.map(|ms| now + ms.min(RETRY_AFTER_MS_MAX));
+        let (start, end) = own.map(RangeInclusive::into_inner).unzip();
+        Some(start.max(asked)?..=end.max(asked)?)
     }
 
     fn delays(&self) -> impl Iterator<Item = &RangeInclusive<u64>> {
@@ -136,10 +176,11 @@ impl Subscription {
 
     pub(super) fn update_queue(&mut self, live: &Live<'_>, arrival: Arrival) {
         let pending = self.pending_streams(live);
-        let Pool { leases, queue, stalls, turn, .. } = &mut self.pool;
+        let Pool { leases, queue, stalls, lagging, turn, .. } = &mut self.pool;
         let is_pending = |id: &u64| pending.values().any(|stream| stream.id == *id);
         queue.retain(|id, _| is_pending(id));
         stalls.retain(|id, _| is_pending(id));
+        lagging.retain(is_pending);
         let earliest = if matches!(arrival, Arrival::Write) { *turn } else { 0 };
         for (_, stream) in pending.iter().filter(|(name, _)| !leases.contains_key(**name)) {
             queue.entry(stream.id).or_insert(Waiting { arrival: earliest..=*turn, delay: None });
@@ -147,15 +188,20 @@ impl Subscription {
     }
 
     /// Ends the lease of a name, if it has one. Returns whether its stream is still pending.
-    pub(super) fn end_lease(&mut self, name: &str, end: End, live: &Live<'_>, now: u64) -> bool {
+    pub(super) fn end_lease(
+        &mut self,
+        name: &str,
+        end: End<'_>,
+        live: &Live<'_>,
+        now: u64,
+    ) -> bool {
         let Some(lease) = self.pool.leases.remove(name) else { return false };
         let Some(id) = self.pending_streams(live).get(name).map(|it| it.id) else { return false };
-        let is_stuck = id == lease.stream && self.cursors.get(&id).copied() == lease.cursor;
-        let mut delay = None;
-        if is_stuck && end == End::MayStall {
-            let stalls = self.pool.stalls.entry(id).or_default();
-            *stalls += 1;
-            delay = stalls.checked_sub(STALLS_FAILING).map(|earlier| delay_window(earlier, now));
+        let (cursor, mut delay) = (self.cursors.get(&id).copied(), None);
+        if id == lease.stream {
+            self.pool.lagging.remove(&id);
+            self.pool.lagging.extend((cursor.unwrap_or(0) < lease.tail).then_some(id));
+            delay = self.pool.note_stall(&lease, end, cursor != lease.cursor, now);
         }
         self.pool.queue.insert(id, Waiting { arrival: self.pool.turn..=self.pool.turn, delay });
         true
@@ -169,7 +215,7 @@ impl Subscription {
             coverage.count("pool: new stream waits for the lease of its name", is_replaced);
             coverage.count("pool: lease expires", lease.until <= now);
             if lease.until <= now {
-                self.end_lease(&name, End::MayStall, live, now);
+                self.end_lease(&name, End::Expired, live, now);
             }
         }
         for waiting in self.pool.queue.values_mut() {
@@ -187,7 +233,8 @@ impl Subscription {
         }
         entry["last_error"] = is_failed.then_some(ANY).into();
         entry["leased_streams"] = pool.leases.len().into();
-        entry["pending_since"] = (!pool.queue.is_empty()).then_some(ANY).into();
+        entry["pending_since"] =
+            (!(pool.queue.is_empty() && pool.lagging.is_empty())).then_some(ANY).into();
         entry["next_attempt_at"] =
             last_delay.map(|start| if now < *start { ANY } else { UNCHECKED }).into();
     }
@@ -206,6 +253,11 @@ impl Subscription {
             link["holder"] = json!(lease.map(|lease| &lease.holder));
             link["leased_since"] = lease.map(|lease| time(lease.since)).into();
             link["attempt"] = attempt.into();
+            if link["has_pending"] == true {
+                let stalls = self.pool.stalls.get(&live[name].id);
+                link["last_worker"] = json!(stalls.map(|it| &it.last_worker));
+                link["last_error"] = json!(stalls.map(|it| &it.last_error));
+            }
             (!only_active || lease.is_some() || attempt > 1).then_some(link)
         });
         described.collect()

@@ -152,9 +152,18 @@ impl Subscription {
         let is_done = is_release || wake["done"] == true;
         coverage.count("pool: ack extends a lease", !is_done && lease.until < now + lease.ttl_ms);
         lease.until = now + lease.ttl_ms;
+        let id = lease.stream;
+        let has_moved = self.cursors.get(&id).copied() != lease.cursor;
         self.pool.leases.insert(name.clone(), lease);
-        let end = if is_release { End::Released } else { End::MayStall };
-        reply["next_wake"] = (is_done && self.end_lease(&name, end, live, now)).into();
+        let end = if is_release { End::Released } else { End::Done(wake) };
+        let has_next = is_done && self.end_lease(&name, end, live, now);
+        let ends_early = has_next && has_moved && self.pool.lagging.contains(&id);
+        let has_error = wake["error"].is_string();
+        coverage.count("pool: turn ends early without an error", ends_early && !has_error);
+        coverage.count("pool: turn ends early with an error", ends_early && has_error);
+        coverage
+            .count("pool: worker asks for a delay", has_next && wake["retry_after_ms"].is_u64());
+        reply["next_wake"] = has_next.into();
         Ok(reply)
     }
 }

@@ -8,6 +8,9 @@ use crate::ask::{ANY, Ask, Expect, UNCHECKED};
 use crate::json::{elements, text};
 use crate::model::{Answer, Key, Live, Model, Stream, live};
 
+/// A stream, the offset for its cursor, and the `expected_offset`.
+type SeekCursor<'a> = (&'a str, u64, Option<u64>);
+
 impl Model {
     /// A request on `{subscriptions}/{id}/{verb}`.
     pub(in crate::model) fn subscription(&mut self, ask: &Ask, key: &Key, verb: &str) -> Answer {
@@ -49,12 +52,13 @@ impl Model {
         answer
     }
 
-    fn subscribe(&mut self, ask: &Ask, key: &Key, config: Value) -> Answer {
+    fn subscribe(&mut self, ask: &Ask, key: &Key, mut config: Value) -> Answer {
         let live = live(&self.streams, &key.0);
+        let starts_now = config.as_object_mut().and_then(|it| it.remove("start")).is_some();
         let mut new = Subscription { config, created_at: self.now, ..Subscription::default() };
         new.link(&new.config.clone(), &live)?;
         match self.subscriptions.get(key) {
-            Some(old) if old.config == new.config => {
+            Some(old) if old.fulfils(&new.config) => {
                 return Ok(Expect::json(200, old.show(ask, &key.1, &live, self.now)));
             }
             Some(_) => return Err(Expect::problem(409, "SUBSCRIPTION_ALREADY_EXISTS")),
@@ -66,7 +70,8 @@ impl Model {
             return Err(Expect::problem(409, "SUBSCRIPTION_LIMIT"));
         }
         let linked = live.iter().filter(|(name, _)| new.links(name));
-        new.cursors = linked.filter_map(|(_, stream)| new.first_cursor(stream)).collect();
+        new.cursors =
+            linked.filter_map(|(_, stream)| new.first_cursor(stream, starts_now)).collect();
         new.find_pending(&live);
         self.subscriptions_created += 1;
         new.pool.number = self.subscriptions_created;
@@ -94,31 +99,49 @@ impl Model {
         &mut self,
         bucket: &str,
         body: &'a Value,
-    ) -> Result<Vec<(&'a str, u64)>, Expect> {
+    ) -> Result<Vec<SeekCursor<'a>>, Expect> {
         let offsets = elements(&body["cursors"]).map(|cursor| {
             let name = text(&cursor["stream"]);
             let stream = self.stream(&(bucket.to_owned(), name.to_owned()))?;
-            let at = match text(&cursor["offset"]) {
-                "now" => Some(stream.tail()),
-                "oldest" => Some(stream.retained),
-                "-1" => (!stream.is_trimmed()).then_some(0),
-                digits => digits.parse().ok().filter(|at| *at >= stream.retained),
+            let at = match (cursor["record"].as_u64(), cursor["offset"].as_str().unwrap_or("")) {
+                (Some(_), _) if !stream.is_json() => {
+                    return Err(Expect::problem(400, "RECORDS_NEED_JSON"));
+                }
+                (Some(record), _) => (record >= stream.first()).then(|| stream.offset_of(record)),
+                (_, "now") => Some(stream.tail()),
+                (_, "oldest") => Some(stream.retained),
+                (_, "-1") => (!stream.is_trimmed()).then_some(0),
+                (_, digits) => digits.parse().ok().filter(|at| *at >= stream.retained),
             };
             let mut trimmed = stream.trimmed();
             trimmed.headers.retain(|(name, _)| *name != "link");
-            Ok((name, at.ok_or(trimmed)?))
+            let expected = cursor["expected_offset"].as_str().map(|it| it.parse().expect("digits"));
+            Ok((name, at.ok_or(trimmed)?, expected))
         });
         offsets.collect()
     }
 }
 
 impl Subscription {
+    /// Whether a `PUT` of `config` is a repetition. A pool compares only the named members.
+    fn fulfils(&self, config: &Value) -> bool {
+        let mut named = config.as_object().into_iter().flatten();
+        let has_named = named.all(|(name, value)| self.config[name] == *value);
+        if self.is_pool() { has_named } else { self.config == *config }
+    }
+
     fn show(&self, ask: &Ask, id: &str, live: &Live<'_>, now: u64) -> Value {
         let mut shown = self.entry(id, now);
         shown["streams"] = self.streams_json(live, |_, stream| Some(stream.tail()));
         if self.is_pool() {
             shown["streams"] =
                 self.pool_links(&shown["streams"], ask.param("active").is_some(), live);
+        }
+        for link in shown["streams"].as_array_mut().into_iter().flatten() {
+            if link["has_pending"] == true {
+                let stream = live[text(&link["path"])];
+                self.add_pending_messages(link, stream);
+            }
         }
         shown["next_cursor"] = Value::Null;
         shown["has_more"] = false.into();
@@ -168,9 +191,10 @@ impl Subscription {
     }
 
     /// The id of a stream that is newly linked, and its cursor, unless it needs none.
-    fn first_cursor(&self, stream: &Stream) -> Option<(u64, u64)> {
+    fn first_cursor(&self, stream: &Stream, starts_now: bool) -> Option<(u64, u64)> {
         if self.is_pool() {
-            return (stream.retained > 0).then_some((stream.id, stream.retained));
+            let cursor = if starts_now { stream.tail() } else { stream.retained };
+            return (cursor > 0).then_some((stream.id, cursor));
         }
         Some((stream.id, stream.tail()))
     }
@@ -182,7 +206,7 @@ impl Subscription {
         }
         for name in names() {
             let new = live.get(name).filter(|_| !self.links(name));
-            self.cursors.extend(new.and_then(|stream| self.first_cursor(stream)));
+            self.cursors.extend(new.and_then(|stream| self.first_cursor(stream, false)));
             self.explicit.insert(name.to_owned());
         }
         Ok(Expect::empty(204))
@@ -196,11 +220,17 @@ impl Subscription {
         Expect::empty(204)
     }
 
-    fn seek(&mut self, cursors: &[(&str, u64)], live: &Live<'_>, now: u64) -> Answer {
-        cursors.iter().try_for_each(|(name, at)| self.check_position(name, live[name], *at))?;
-        self.cursors.extend(cursors.iter().map(|(name, at)| (live[name].id, *at)));
+    fn seek(&mut self, cursors: &[SeekCursor<'_>], live: &Live<'_>, now: u64) -> Answer {
+        for (name, at, expected) in cursors {
+            let stream = live[name];
+            self.check_position(name, stream, *at)?;
+            if expected.is_some_and(|it| it != self.cursor(stream).max(stream.retained)) {
+                return Err(Expect::problem(409, "OFFSET_MISMATCH"));
+            }
+        }
+        self.cursors.extend(cursors.iter().map(|(name, at, _)| (live[name].id, *at)));
         self.reset();
-        for (name, _) in cursors {
+        for (name, ..) in cursors {
             self.pool.forget_stalls(live[name].id);
             self.end_lease(name, End::Released, live, now);
         }

@@ -1,5 +1,5 @@
-//! Waits of an owner of an object store. A result is sent only under its lease, and no request
-//! waits longer than the store's timeout.
+//! The waits of an object store's owner for its read lease. A result is sent only under that lease,
+//! and no request waits longer than the store's timeout.
 
 use std::fmt;
 use std::pin::Pin;

@@ -1,0 +1,169 @@
+//! Turns that end early: what their workers report, and what an operator then sees.
+
+use serde_json::{Value, json};
+
+use super::{SUB, ack_body, claim, finish, heartbeat, next_wake, pending, streams};
+use crate::clock::{HOUR, MINUTE, SECOND};
+use crate::metrics::{check, measured};
+use crate::support::{Headwater, Request, eventually, get, has_members, post, put};
+
+const ERROR: &str = "ValueError: no such customer";
+const OLDEST_PENDING: &str = "headwater_subscription_oldest_pending_seconds";
+
+/// The last ack of a turn, with `members`.
+fn last_ack(wake: &Value, at: Option<u64>, members: &Value) -> Value {
+    let mut body = ack_body(wake, at, true);
+    body.as_object_mut().unwrap().extend(members.as_object().unwrap().clone());
+    body
+}
+
+fn failed(wake: &Value, at: Option<u64>, members: &Value) -> Request {
+    SUB.post("ack", &last_ack(wake, at, members))
+}
+
+/// Claims the next stream, and ends its turn with an error.
+fn fail(server: &Headwater, at: Option<u64>, error: &str) {
+    server.send(failed(&next_wake(server), at, &json!({ "error": error }))).expect(200);
+}
+
+fn first_stream(server: &Headwater) -> Value {
+    SUB.show(server)["streams"][0].take()
+}
+
+#[test]
+fn an_error_is_a_stall_even_after_progress_and_shows_where_and_why() {
+    let (server, clock) = pending(&[]);
+    server.create("/demo/in.a", "application/json", "[1]");
+    clock.pass(SECOND);
+    server.append("/demo/in.a", "application/json", "[2,3,4]");
+    clock.pass(SECOND);
+    fail(&server, None, "first");
+    fail(&server, Some(2), "second");
+    has_members(&first_stream(&server), &json!({ "attempt": 2, "last_error": "second" }));
+    assert_eq!(SUB.show(&server)["status"], "active");
+    fail(&server, None, ERROR);
+    let blocked = json!({
+        "attempt": 3, "last_error": ERROR, "last_worker": "first", "acked_record": 1,
+        "pending_messages": 3, "pending_since": "2026-12-01T00:00:01.000Z",
+    });
+    has_members(&first_stream(&server), &blocked);
+    let quoted = format!("the stream \"in.a\" has failed 2 times in a row: {ERROR}");
+    assert_eq!(SUB.failure(&server), quoted);
+    check(
+        &server,
+        &[("headwater_pool_failing_streams", 1.0), ("headwater_pool_stalls_total", 3.0)],
+    );
+
+    clock.pass(MINUTE);
+    finish(&server, &next_wake(&server), Some(4));
+    let cleared = json!({ "attempt": 1, "last_error": null, "last_worker": null });
+    has_members(&first_stream(&server), &cleared);
+    finish(&server, &next_wake(&server), Some(8));
+    assert_eq!(first_stream(&server).get("pending_messages"), None);
+}
+
+#[test]
+fn retry_after_ms_lengthens_even_a_first_delay_to_at_most_an_hour() {
+    for (asked, delay) in [(10 * MINUTE, 10 * MINUTE), (u64::MAX, HOUR)] {
+        let (server, clock) = pending(&["in.a"]);
+        server.write("in.a", "two");
+        let members = json!({ "retry_after_ms": asked });
+        server.send(failed(&next_wake(&server), Some(3), &members)).expect(200);
+        clock.pass(delay - 1);
+        // A change of the pool ends the delays that are over.
+        SUB.send_patch(&server, &json!({ "description": "agents" }));
+        claim::<0>(&server);
+        clock.pass(1);
+        assert_eq!(streams(&[next_wake(&server)]), ["in.a 3..6"]);
+    }
+}
+
+#[test]
+fn retry_after_ms_shortens_no_delay() {
+    let (server, clock) = pending(&["in.a"]);
+    fail(&server, None, ERROR);
+    server.send(failed(&next_wake(&server), None, &json!({ "retry_after_ms": 1 }))).expect(200);
+    clock.pass(SECOND / 2);
+    SUB.send_patch(&server, &json!({ "description": "agents" }));
+    claim::<0>(&server);
+}
+
+#[test]
+fn a_malformed_or_misplaced_failure_is_refused_and_changes_nothing() {
+    let (server, _) = pending(&["in.a"]);
+    let [wake] = claim(&server);
+    let ack = |members| failed(&wake, Some(3), &members);
+    for request in [
+        ack(json!({ "error": { "message": ERROR } })),
+        ack(json!({ "retry_after_ms": -1 })),
+        ack(json!({ "retry_after_ms": 1.5 })),
+        ack(json!({ "retry_after_ms": "1000" })),
+        ack(json!({ "error": ERROR, "done": false })),
+        ack(json!({ "retry_after_ms": 1, "done": false })),
+        SUB.post("ack", &json!({ "wakes": [ack_body(&wake, Some(3), true)], "error": ERROR })),
+        SUB.post("release", &json!({ "lease": wake["lease"], "error": ERROR })),
+    ] {
+        server.send(request).problem(400, "INVALID_REQUEST");
+    }
+    server.send(heartbeat(&wake)).expect(200);
+    assert_eq!(SUB.ranges(&server), ["in.a -1..3"]);
+}
+
+#[test]
+fn an_error_is_cut_between_characters_and_dropped_by_a_purge() {
+    let (server, _) = pending(&["in.a"]);
+    for _ in 0..2 {
+        fail(&server, None, &"€".repeat(1_000));
+    }
+    assert_eq!(first_stream(&server)["last_error"], "€".repeat(170));
+    assert!(server.send(post("/-/purge")).status < 300);
+    eventually("the purge", || !SUB.show(&server).to_string().contains('€'));
+    assert_eq!(SUB.failure(&server), "the stream \"in.a\" has failed 2 times in a row");
+}
+
+#[test]
+fn a_pool_keeps_the_errors_of_a_thousand_streams() {
+    let (server, _) = pending(&[]);
+    server.create_all((0..1_001).map(|no| put(format!("/demo/in.{no}")).text("one")));
+    let wakes = [&claim::<500>(&server)[..], &claim::<500>(&server), &claim::<1>(&server)].concat();
+    for part in wakes.chunks(500) {
+        let acks = part.iter().map(|wake| last_ack(wake, None, &json!({ "error": ERROR })));
+        server.send(SUB.post("ack", &json!({ "wakes": acks.collect::<Value>() }))).expect(200);
+    }
+    let first = SUB.show(&server);
+    let rest =
+        server.send(get(format!("{}?after={}", SUB.0, first["next_cursor"].as_str().unwrap())));
+    let with_errors = |page: &Value| {
+        page["streams"].as_array().unwrap().iter().filter(|it| it["last_error"] == ERROR).count()
+    };
+    assert_eq!(with_errors(&first) + with_errors(&rest.value()), 1_000);
+}
+
+#[test]
+fn pending_since_outlasts_the_attempts_of_a_stream_even_while_it_is_leased() {
+    let (server, clock) = pending(&["in.a"]);
+    server.write("in.a", "two");
+    let since = SUB.show(&server)["pending_since"].take();
+    for at in [None, Some(3)] {
+        clock.pass(10 * SECOND);
+        fail(&server, at, ERROR);
+        assert_eq!(SUB.show(&server)["pending_since"], since);
+    }
+    let wake = next_wake(&server);
+    assert_eq!(SUB.show(&server)["pending_since"], since);
+    assert_eq!(measured(&server, OLDEST_PENDING), Some(20.0));
+    server.write("in.a", "new");
+    finish(&server, &wake, Some(6));
+    assert_eq!(measured(&server, OLDEST_PENDING), Some(0.0));
+}
+
+#[test]
+fn pending_since_follows_a_busy_stream_that_never_catches_up() {
+    let (server, clock) = pending(&["in.a"]);
+    for turn in 1..=10 {
+        server.write("in.a", "one");
+        finish(&server, &next_wake(&server), Some(3 * turn));
+        clock.pass(SECOND);
+    }
+    assert_eq!(measured(&server, OLDEST_PENDING), Some(2.0));
+}
