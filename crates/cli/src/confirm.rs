@@ -1,5 +1,5 @@
-//! Asks for confirmation before data are deleted. Scripts are not asked, since their stdin is no
-//! terminal.
+//! Asks for confirmation before data are deleted, skipped or replayed. Scripts are not asked, since
+//! their stdin is no terminal.
 
 use std::io::{self, IsTerminal as _, Write as _};
 
@@ -36,6 +36,16 @@ pub(crate) fn ask_about(
 
 fn is_needed(yes: bool) -> bool {
     !yes && io::stdin().is_terminal()
+}
+
+/// Like [`ask`], but a script needs `--yes`. This is for a change whose extent the command line does
+/// not show.
+pub(crate) fn require(question: &str, yes: bool) -> Outcome {
+    if !yes && !io::stdin().is_terminal() {
+        return Err(Failure::new(Exit::Usage, "not confirmed; nothing was changed")
+            .hint("stdin is not a terminal, so confirm with --yes"));
+    }
+    ask(question, yes)
 }
 
 /// Asks `question` if stdin is a terminal. Any answer other than yes is a failure.

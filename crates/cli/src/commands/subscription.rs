@@ -1,8 +1,11 @@
 //! `headwater subscription`: manages subscriptions (`protocol.md` §25).
 
 mod create;
+mod distance;
 mod seek;
 mod show;
+mod skip;
+mod stalls;
 mod target;
 mod update;
 mod wake;
@@ -20,7 +23,7 @@ use crate::failure::Outcome;
 use crate::output::screen::{Screen, say};
 use crate::output::table::{Column, Kind, Table};
 
-/// Manage subscriptions, which wake a webhook or a worker after appends.
+/// Manage pools of workers and other subscriptions, and find or skip what blocks them.
 ///
 /// A subscription is named BUCKET/ID or /v1/stream/ID. Its streams are named without the bucket or
 /// /v1/stream/.
@@ -31,7 +34,11 @@ pub(crate) enum Verb {
     Ls(show::List),
     Show(show::Show),
     Update(update::Args),
-    /// Stop wakes and claims. Cursors are kept, and retention rules keep waiting for them.
+    /// Stop wakes and claims, and keep the cursors.
+    ///
+    /// Retention rules can still discard pending messages: max-bytes and max-messages after an
+    /// hour, and max-age and delete-after on time. A rule's max-unacked-age sets another wait for
+    /// all four. Streams also still expire.
     #[command(after_help = "Example:\n  headwater subscription pause demo/mail")]
     Pause(update::Patch),
     /// Resume a paused subscription from its cursors.
@@ -40,8 +47,12 @@ pub(crate) enum Verb {
     /// Retry a failed delivery, or the failing streams of a pool, now instead of after a delay.
     #[command(after_help = "Example:\n  headwater subscription retry demo/mail")]
     Retry(update::Patch),
+    Skip(skip::Args),
     Seek(seek::Args),
     /// Remove a subscription and its cursors.
+    ///
+    /// A new pool of the same name processes all retained messages again, unless it has `--start
+    /// now`. A new subscription of another type skips the pending messages.
     #[command(after_help = "Example:\n  headwater subscription rm demo/mail --yes")]
     Rm(Remove),
     /// Add streams to a subscription. They start at their current ends, but in a pool at their
@@ -85,7 +96,12 @@ const EXAMPLES: &str = "\
 Examples:
   headwater subscription create demo/mail --pattern 'order-*' --pool
   headwater subscription claim demo/mail > wake.json
-  headwater subscription ack demo/mail wake.json";
+  headwater subscription ack demo/mail wake.json
+
+To find a stuck stream and its cause, and to skip the message that blocks it:
+  headwater subscription ls demo
+  headwater subscription show demo/mail
+  headwater subscription skip demo/mail --stream order-7";
 
 pub(crate) fn run(verb: Verb, screen: Screen) -> Outcome {
     let paused = |paused| SubscriptionUpdate { paused: Some(paused), ..Default::default() };
@@ -98,6 +114,7 @@ pub(crate) fn run(verb: Verb, screen: Screen) -> Outcome {
         Verb::Pause(patch) => patch.send(&paused(true), "pause", screen),
         Verb::Resume(patch) => patch.send(&paused(false), "resume", screen),
         Verb::Retry(patch) => patch.send(&retry, "retry", screen),
+        Verb::Skip(args) => skip::run(&args, screen),
         Verb::Seek(args) => seek::run(&args, screen),
         Verb::Rm(args) => remove(&args),
         Verb::Link(args) => link(&args),

@@ -166,8 +166,8 @@ fn advice(code: &str) -> Option<&'static str> {
         }
         "INVALID_RETENTION_RULE" => "`headwater retention-rule --help` lists the directives",
         "SUBSCRIPTION_ALREADY_EXISTS" => {
-            "`headwater subscription update` changes settings, `headwater subscription link` adds \
-             streams, and `headwater subscription rm` removes it with its cursors"
+            "`headwater subscription show` shows its settings, `headwater subscription update` \
+             changes them, and `headwater subscription link` adds streams"
         }
         "SUBSCRIPTION_LIMIT" | "SUBSCRIPTION_LINK_LIMIT" => {
             "--max-subscriptions and --max-subscription-links of `headwater serve` set the limits \

@@ -59,6 +59,7 @@ const VERBS: &[&[&str]] = &[
     &["subscription", "pause"],
     &["subscription", "resume"],
     &["subscription", "retry"],
+    &["subscription", "skip"],
     &["subscription", "seek"],
     &["subscription", "rm"],
     &["subscription", "link"],

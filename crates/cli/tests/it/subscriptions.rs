@@ -1,5 +1,7 @@
 //! `headwater subscription` against a real server.
 
+mod operator;
+
 use std::io::{BufRead as _, BufReader, Write as _};
 
 use serde_json::Value;
@@ -42,7 +44,10 @@ fn subscriptions_are_managed_in_buckets_and_on_the_base_surface() {
         assert_eq!(mail.run("create", PULL).ok(), created);
         assert_eq!(mail.run("show", &["--json"]).ok(), created);
         let output = mail.run("create", &PULL[..2]).fails_with(4);
-        assert!(output.contains("`headwater subscription rm`"), "{output}");
+        assert!(
+            output.contains("`headwater subscription update`") && !output.contains("rm`"),
+            "{output}"
+        );
         let listed = server.run(&["subscription", "ls", namespace]).ok();
         assert_eq!(listed, "mail\tpull-wake\tactive\t0\torder-*\t-\t-\t-\n");
         assert_eq!(server.run(&["subscription", "ls", namespace, "--prefix=x"]).ok(), "");
@@ -129,7 +134,7 @@ fn a_pool_gives_each_claim_one_stream_and_shows_holders_and_failing_streams() {
     pool.run("retry", &[]).ok();
     claim("fourth");
     assert_eq!(pool.streams("holder"), [Value::from("first"), "fourth".into(), Value::Null]);
-    pool.run("seek", &["--all", "--offset=now"]).ok();
+    pool.run("seek", &["--all", "--offset=now", "--yes"]).ok();
     assert_eq!(pool.run("show", &["--active"]).ok(), "");
 
     let mail = Subscription(&server, &["demo/mail"]);
@@ -200,8 +205,8 @@ fn seek_moves_one_or_all_cursors_and_workers_see_discarded_and_skipped_streams()
     server.create_json("demo/order-2", "[1,2]");
     mail.run("create", PULL).ok();
     mail.run("link", &["unborn"]).ok();
-    assert_eq!(mail.run("seek", &["--all", "--offset=oldest"]).ok(), "cursors\t2\n");
-    mail.run("seek", &["--stream=order-2", "--offset=2"]).ok();
+    assert_eq!(mail.run("seek", &["--all", "--offset=oldest", "--yes"]).ok(), "cursors\t2\n");
+    mail.run("seek", &["--stream=order-2", "--offset=2", "--yes"]).ok();
     assert_eq!(mail.streams("acked_offset"), [0, 2, 0].map(|offset| format!("{offset:020}")));
 
     server.run_with(&["snapshot", "put", "/ds/demo/order-1", "-", "--offset=2"], b"s").ok();

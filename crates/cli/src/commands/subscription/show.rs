@@ -6,15 +6,17 @@ use headwater_contract::{
 use http::Method;
 use serde_json::{Value, json};
 
+use super::stalls::{self, Active};
 use super::target::{Selection, Target};
 use crate::client::selection::Namespace;
 use crate::client::server_args::TableArgs;
 use crate::client::{Client, typed};
+use crate::failure::hint::shell;
 use crate::failure::{Exit, Failure, Outcome};
-use crate::output::screen::{Field, Screen, print, printable, say};
+use crate::output::screen::{Field, Paint, Screen, print, printable, say};
 use crate::output::table::{Column, Kind, Table};
 
-/// List the subscriptions of a bucket.
+/// List the subscriptions of a bucket, and whether they fail.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Example:\n  headwater subscription ls demo")]
 pub(crate) struct List {
@@ -30,9 +32,10 @@ pub(crate) struct List {
     common: TableArgs,
 }
 
-/// Show the settings and the state of a subscription.
+/// Show the settings and the state of a subscription, and why its streams fail.
 ///
-/// On a terminal, it also lists the first streams of a pool that are leased or have stalled.
+/// For the first failing streams of a pool, it reports the record, the pending messages, the worker
+/// and the error. On a terminal, it also lists the first streams that are leased or have stalled.
 #[derive(Debug, clap::Args)]
 #[command(after_help = SHOW_EXAMPLES)]
 pub(crate) struct Show {
@@ -40,8 +43,8 @@ pub(crate) struct Show {
     #[arg(long)]
     streams: bool,
 
-    /// List the streams of a pool that are leased or have stalled, with their workers. A stream is
-    /// failing from its third attempt on.
+    /// List the streams of a pool that are leased or have stalled, with their workers, pending
+    /// messages and errors. A stream is failing from its third attempt on.
     #[arg(long, conflicts_with = "streams")]
     active: bool,
 
@@ -58,7 +61,7 @@ Examples:
   headwater subscription show demo/mail --streams
   headwater subscription show demo/agents --active";
 
-/// The most streams that follow the settings of a pool on a terminal.
+/// The most streams that are listed, and the most that are explained, after the settings of a pool.
 const ACTIVE_SHOWN_MAX: usize = 20;
 
 const SUBSCRIPTIONS: &[Column] = &[
@@ -79,20 +82,30 @@ const LINKS: &[Column] = &[
     Column::new(member!(LinkedStream.acked_offset), Kind::Number),
     Column::new(member!(LinkedStream.tail_offset), Kind::Number),
     Column::new(member!(LinkedStream.has_pending), Kind::Text).optional(1),
+    Column::new(member!(LinkedStream.pending_messages), Kind::Number).optional(1),
+    Column::new(member!(LinkedStream.acked_record), Kind::Number).optional(3),
+    Column::new(member!(LinkedStream.pending_since), Kind::Text).optional(4),
     Column::new(member!(LinkedStream.discarded), Kind::JsonOnly),
     Column::new(member!(LinkedStream.incarnation), Kind::JsonOnly),
     Column::new(member!(LinkedStream.holder), Kind::JsonOnly),
     Column::new(member!(LinkedStream.leased_since), Kind::JsonOnly),
     Column::new(member!(LinkedStream.attempt), Kind::JsonOnly),
+    Column::new(member!(LinkedStream.last_worker), Kind::JsonOnly),
+    Column::new(member!(LinkedStream.last_error), Kind::JsonOnly),
 ];
 
 const ACTIVE_LINKS: &[Column] = &[
     Column::new(member!(LinkedStream.path), Kind::Text),
     Column::new(member!(LinkedStream.holder), Kind::Text),
-    Column::new(member!(LinkedStream.leased_since), Kind::Text),
+    Column::new(member!(LinkedStream.leased_since), Kind::Text).optional(1),
     Column::new(member!(LinkedStream.attempt), Kind::Number),
-    Column::new(member!(LinkedStream.acked_offset), Kind::Number).optional(1),
-    Column::new(member!(LinkedStream.tail_offset), Kind::Number).optional(2),
+    Column::new(member!(LinkedStream.acked_offset), Kind::Number).optional(5),
+    Column::new(member!(LinkedStream.tail_offset), Kind::Number).optional(6),
+    Column::new(member!(LinkedStream.pending_messages), Kind::Number).optional(2),
+    Column::new(member!(LinkedStream.acked_record), Kind::Number).optional(3),
+    Column::new(member!(LinkedStream.pending_since), Kind::Text).optional(4),
+    Column::new(member!(LinkedStream.last_worker), Kind::Text).optional(7),
+    Column::new(member!(LinkedStream.last_error), Kind::Text).optional(8),
 ];
 
 fn with_optional_slash(text: &str) -> Result<Namespace, &'static str> {
@@ -104,13 +117,24 @@ pub(super) fn list(args: &List, screen: Screen) -> Outcome {
     let mut table = Table::new(SUBSCRIPTIONS, screen, args.common.json);
     let listing = args.namespace.subscriptions(&client).query_if("prefix", args.prefix.as_deref());
     let member = member!(SubscriptionListing.subscriptions);
-    let last = listing.each_page(member, |entries| table.print(entries))?;
+    let mut first_failed = None;
+    let last = listing.each_page(member, |entries| {
+        let failed =
+            entries.iter().find(|it| it[member!(SubscriptionEntry.last_error)].is_string());
+        let id = failed.and_then(|entry| entry[member!(SubscriptionEntry.id)].as_str());
+        first_failed = first_failed.take().or(id.map(str::to_owned));
+        table.print(entries)
+    })?;
     if let Some(SubscriptionQuotas { subscriptions, links }) =
         typed::parse(&last[member!(SubscriptionListing.limits)])?
     {
         let [subscriptions, links] =
             [subscriptions, links].map(|it| format!("{} of {}", it.used, Value::from(it.max)));
         say(format_args!("in use: {subscriptions} subscriptions, {links} links"));
+    }
+    if let Some(id) = first_failed {
+        let name = printable(&shell(&format!("{}/{id}", args.namespace)));
+        hint(screen, &format!("`headwater subscription show {name}` shows why it fails"));
     }
     Ok(())
 }
@@ -123,13 +147,19 @@ pub(super) fn show(Show { streams, active, json, target }: &Show, screen: Screen
     let is_pool = subscription[member!(SubscriptionEntry.r#type)] == json!(SubscriptionType::Pool);
     let table = Table::new(ACTIVE_LINKS, screen, *json);
     match (active, is_pool) {
-        (true, true) => print_links(target, Selection::Active, table),
+        (true, true) => {
+            print_links(target, Selection::Active, table)?;
+            let is_for_person = screen.stdout_is_terminal() && !json;
+            if is_for_person {
+                report_failing(target, &Active::of(target)?, screen);
+            }
+            Ok(())
+        }
         (true, false) => Err(Failure::new(Exit::Usage, format!("{target} is not a pool"))
             .hint("without --active, this shows the holder of its only lease")),
         (false, _) => {
             screen.record(&fields(&subscription), *json)?;
-            let shows_active = is_pool && screen.stdout_is_terminal() && !json;
-            if shows_active { print_first_active(target, table) } else { Ok(()) }
+            if is_pool && !json { print_first_active(target, table, screen) } else { Ok(()) }
         }
     }
 }
@@ -142,18 +172,34 @@ fn print_links(target: &Target, selection: Selection, mut table: Table) -> Outco
     })
 }
 
-fn print_first_active(target: &Target, mut table: Table) -> Outcome {
-    let query = format!("?active=true&limit={ACTIVE_SHOWN_MAX}");
-    let page = target.send(Method::GET, &query, None, "show")?.json()?;
-    if let Some(links) = page[member!(Subscription.streams)].as_array().filter(|it| !it.is_empty())
-    {
+fn print_first_active(target: &Target, mut table: Table, screen: Screen) -> Outcome {
+    let active = Active::of(target)?;
+    if screen.stdout_is_terminal() && !active.links.is_empty() {
         print(b"\n")?;
-        table.print(links)?;
+        table.print(&active.links[..active.links.len().min(ACTIVE_SHOWN_MAX)])?;
+        if active.has_more || active.links.len() > ACTIVE_SHOWN_MAX {
+            say("more streams are leased or have stalled: --active lists all");
+        }
     }
-    if page[member!(Page.has_more)] == true {
-        say("more streams are leased or have stalled: --active lists all");
-    }
+    report_failing(target, &active, screen);
     Ok(())
+}
+
+/// Prints on stderr why the first failing streams fail, and what to do next.
+fn report_failing(target: &Target, Active { failing, .. }: &Active, screen: Screen) {
+    let Some(first) = failing.first() else { return };
+    say("");
+    failing.iter().take(ACTIVE_SHOWN_MAX).filter_map(stalls::describe).for_each(say);
+    if failing.len() > ACTIVE_SHOWN_MAX {
+        say("more streams are failing: --active --json lists all with their errors");
+    }
+    let (skip, retry) = (stalls::skip_command(target, first), printable(&target.command("retry")));
+    hint(screen, &format!("`{skip}` shows the message that blocks it, and asks before it skips"));
+    hint(screen, &format!("once the handler is fixed, `{retry}` tries again without a delay"));
+}
+
+fn hint(screen: Screen, text: &str) {
+    screen.say_labelled(Paint::Hint, "hint:", text);
 }
 
 /// Prints a note on stderr if retention has passed the cursor of `link`.

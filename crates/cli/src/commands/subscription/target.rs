@@ -8,10 +8,12 @@ use headwater_contract::member;
 use http::Method;
 use serde_json::Value;
 
+use crate::address::StreamAddress;
 use crate::client::selection::Namespace;
 use crate::client::server_args::ServerArgs;
 use crate::client::{Call, Client, Response};
-use crate::failure::{Failure, Outcome};
+use crate::failure::hint::shell;
+use crate::failure::{Exit, Failure, Outcome};
 
 /// A subscription and its server.
 #[derive(Debug, clap::Args, Display)]
@@ -35,11 +37,25 @@ struct Address {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Selection {
     All,
-    /// Those of a pool that are leased or have stalled.
+    /// The streams of a pool that are leased or have stalled.
     Active,
 }
 
+/// The page in which [`Target::link`] looks for a stream.
+const NEIGHBOURS_MAX: usize = 10;
+
 impl Target {
+    /// `headwater subscription VERB` for this subscription, which a user can paste into a shell.
+    pub(super) fn command(&self, verb: &str) -> String {
+        let Address { namespace, id } = &self.address;
+        format!("headwater subscription {verb} {}", shell(&format!("{namespace}/{id}")))
+    }
+
+    /// The address of one of its streams.
+    pub(super) fn stream(&self, name: &str) -> Result<StreamAddress, Failure> {
+        self.address.namespace.stream(name)
+    }
+
     fn path(&self) -> String {
         format!("{}/{}", self.address.namespace.subscriptions_path(), escape(&self.address.id))
     }
@@ -68,6 +84,24 @@ impl Target {
             .about(self.address.namespace.subject())
     }
 
+    /// The link of a stream that exists, as the server has sent it.
+    pub(super) fn link(&self, client: &Client, name: &str) -> Result<Value, Failure> {
+        let name = name.trim_matches('/');
+        let call = self.call(client, Method::GET, "", "list the streams of");
+        let call = call.query("after", just_before(name)).query("limit", NEIGHBOURS_MAX);
+        let page = call.send_with_retries()?.json()?;
+        let mut links = page[member!(Subscription.streams)].as_array().into_iter().flatten();
+        let refusal = match links.find(|link| link[member!(LinkedStream.path)] == name) {
+            Some(link) if link[member!(LinkedStream.incarnation)].is_string() => {
+                return Ok(link.clone());
+            }
+            Some(_) => Failure::new(Exit::NotFound, format!("the stream {name} does not exist")),
+            None => Failure::new(Exit::Conflict, format!("{self} has no stream {name}")),
+        };
+        let list = self.command("show");
+        Err(refusal.hint(format!("`{list} --streams` lists its streams, named without the bucket")))
+    }
+
     /// Calls `each` with the linked streams of each page.
     pub(super) fn each_page_of_links(
         &self,
@@ -80,6 +114,14 @@ impl Target {
             .each_page(member!(Subscription.streams), each)
             .map(drop)
     }
+}
+
+/// A text that sorts directly before `name`, since a page of links can only begin after a name.
+fn just_before(name: &str) -> String {
+    let mut text = name.to_owned();
+    let previous = text.pop().and_then(|last| ('\u{1}'..last).next_back());
+    text.extend(previous.into_iter().flat_map(|previous| [previous, char::MAX]));
+    text
 }
 
 impl FromStr for Address {

@@ -1,0 +1,165 @@
+//! `headwater subscription skip`.
+
+use headwater_contract::{LinkedStream, SeekCursor, member};
+use headwater_core::ids::Offset;
+use serde_json::Value;
+
+use super::distance::Ruler;
+use super::seek::move_cursors;
+use super::show::report_discarded;
+use super::stalls::{self, Active};
+use super::target::Target;
+use crate::client::page::{self, offset_number};
+use crate::client::{Client, typed};
+use crate::confirm;
+use crate::failure::{Exit, Failure, Outcome};
+use crate::output::screen::{Screen, printable, say};
+
+/// Show the message that blocks a stream of a pool, and skip only that message.
+///
+/// It shows the first pending message, the error of its handler, and how many other streams fail.
+/// It then asks for confirmation, so you can also use it just to look. The message stays in the
+/// stream, and `headwater subscription seek` can replay it.
+///
+/// If a worker moves the cursor before the answer, nothing is skipped.
+#[derive(Debug, clap::Args)]
+#[command(after_help = EXAMPLES)]
+pub(crate) struct Args {
+    /// The stream, named without the bucket [default: the only stream that is failing].
+    #[arg(long, value_name = "NAME")]
+    stream: Option<String>,
+
+    /// Do not ask for confirmation. Required if stdin is not a terminal.
+    #[arg(long, short)]
+    yes: bool,
+
+    /// Print one JSON object.
+    #[arg(long)]
+    json: bool,
+
+    #[command(flatten)]
+    target: Target,
+}
+
+const EXAMPLES: &str = "\
+Examples:
+  headwater subscription skip demo/mail
+  headwater subscription skip demo/mail --stream order-7 --yes";
+
+/// The most bytes of the message that are shown.
+const SHOWN_BYTES_MAX: usize = 2_000;
+
+/// The most streams that an error names as choices.
+const CHOICES_MAX: usize = 10;
+
+/// The first pending message of a stream.
+struct Message {
+    bytes: Vec<u8>,
+    offset: Offset,
+    next_offset: Offset,
+    record: Value,
+}
+
+pub(super) fn run(args: &Args, screen: Screen) -> Outcome {
+    let Args { target, .. } = args;
+    let (client, active) = (Client::new(&target.server)?, Active::of(target)?);
+    let name = args.stream.as_deref().map_or_else(|| only_failing(target, &active), Ok)?;
+    let link = pending_link(target, &client, name)?;
+    let ruler = Ruler { client: &client, stream: target.stream(&link.path)?, link: &link };
+    if ruler.cursor() == ruler.tail() {
+        let what = format!("cannot skip in {}: it has no pending message", link.path);
+        return Err(Failure::new(Exit::Conflict, what));
+    }
+    let message = first_pending(&ruler)?;
+    explain(&link, &message, &active);
+    confirm::require(&format!("skip 1 message of {}?", printable(&link.path)), args.yes)?;
+    let cursor = SeekCursor {
+        stream: link.path.clone(),
+        offset: Some(message.next_offset.to_string()),
+        record: None,
+        expected_offset: Some(link.acked_offset.clone()),
+        incarnation: link.incarnation.clone(),
+    };
+    move_cursors(target, &[cursor])?;
+    say(format_args!("skipped 1 message of {}", printable(&link.path)));
+    let fields = [
+        ("stream", link.path.as_str().into()),
+        ("record", message.record),
+        ("offset", message.offset.to_string().into()),
+        ("next_offset", message.next_offset.to_string().into()),
+    ];
+    screen.record(&fields, args.json)
+}
+
+fn only_failing<'a>(target: &Target, active: &'a Active) -> Result<&'a str, Failure> {
+    let hint = format!("name one with --stream; `{} --active` lists them", target.command("show"));
+    match &active.failing[..] {
+        [only] if !active.has_more => Ok(&only.path),
+        [] if !active.has_more => {
+            Err(Failure::new(Exit::Conflict, format!("no stream of {target} is failing"))
+                .hint("--stream names a stream, even one that has not failed"))
+        }
+        several => {
+            let names = several.iter().take(CHOICES_MAX).map(|link| printable(&link.path));
+            let what = format!("cannot tell which stream of {target} to skip in");
+            let causes = names.map(|name| format!("{name} is failing"));
+            Err(Failure::new(Exit::Usage, what).causes(causes).hint(hint))
+        }
+    }
+}
+
+/// Fails unless the subscription is a pool, on a server that checks `expected_offset`.
+fn pending_link(target: &Target, client: &Client, name: &str) -> Result<LinkedStream, Failure> {
+    let sent = target.link(client, name)?;
+    let link: LinkedStream = typed::parse(&sent)?;
+    if link.attempt.is_none() {
+        return Err(Failure::new(Exit::Usage, format!("{target} is not a pool"))
+            .hint("`headwater subscription seek` moves the cursors of any subscription"));
+    }
+    if link.has_pending && sent.get(member!(LinkedStream.pending_messages)).is_none() {
+        return Err(Failure::new(Exit::Failed, format!("cannot skip in {target}"))
+            .causes(["the server is older than 0.14.0, and could skip another message"])
+            .hint("upgrade the server first"));
+    }
+    report_discarded(&sent);
+    Ok(link)
+}
+
+fn first_pending(ruler: &Ruler<'_>) -> Result<Message, Failure> {
+    let mut response = ruler.frames(ruler.cursor(), 1)?;
+    let (frames, mut messages) = (response.bytes(page::PAGE_BYTES_MAX)?, Vec::new());
+    page::each_frame(frames.as_slice(), response.on_lost(), |message| {
+        messages.push(message.to_vec());
+        Ok(())
+    })?;
+    let next_offset = offset_number(response.promised("stream-next-offset")?);
+    let (Ok([bytes]), Some(next_offset)) = (<[_; 1]>::try_from(messages), next_offset) else {
+        return Err(response.protocol_error("the server has not returned exactly one message"));
+    };
+    let (offset, record) = (Offset(ruler.cursor()), response.number("stream-record-start"));
+    Ok(Message { bytes, offset, next_offset: Offset(next_offset), record })
+}
+
+/// Prints what an operator needs to decide whether the message is to blame.
+fn explain(link: &LinkedStream, message: &Message, active: &Active) {
+    say(stalls::describe(link).unwrap_or_else(|| {
+        let backlog = stalls::backlog(link).map(|backlog| format!("; {backlog}"));
+        format!("{} has not failed{}", printable(&link.path), backlog.unwrap_or_default())
+    }));
+    let len = message.bytes.len();
+    let text = String::from_utf8_lossy(&message.bytes[..len.min(SHOWN_BYTES_MAX)]);
+    let rest = if len > SHOWN_BYTES_MAX { format!(" ... ({len} bytes)") } else { String::new() };
+    say(format_args!("  first pending message: {}{rest}", printable(&text)));
+    if !stalls::fails_at(link.attempt) {
+        say("this message has not failed repeatedly, so it may be good");
+    }
+    let others = active.failing.iter().filter(|other| other.path != link.path).count();
+    let bound = if active.has_more { "at least " } else { "" };
+    match others {
+        0 if !active.has_more => say("no other stream is failing"),
+        1 => say(format_args!("{bound}1 other stream is failing; {OUTAGE}")),
+        _ => say(format_args!("{bound}{others} other streams are failing; {OUTAGE}")),
+    }
+}
+
+const OUTAGE: &str = "if the cause is an outage, this message is good";
