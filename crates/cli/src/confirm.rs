@@ -38,8 +38,8 @@ fn is_needed(yes: bool) -> bool {
     !yes && io::stdin().is_terminal()
 }
 
-/// Like [`ask`], but a script needs `--yes`. This is for a change whose extent the command line does
-/// not show.
+/// Like [`ask`], but a script needs `--yes`. This is for a change whose extent the command line
+/// does not show.
 pub(crate) fn require(question: &str, yes: bool) -> Outcome {
     if !yes && !io::stdin().is_terminal() {
         return Err(Failure::new(Exit::Usage, "not confirmed; nothing was changed")

@@ -23,7 +23,7 @@ pub(crate) fn effects(rule: &str) -> Option<String> {
         rule.delete_after.map(|age| format!("deletes a stream {} after its last write", time(age))),
         rule.max_unacked_age.map(|age| format!("waits up to {} for subscriptions", time(age))),
         rule.default_wait()
-            .map(|age| format!("exceeds that size for up to {} for subscriptions", time(age))),
+            .map(|age| format!("waits up to {} for subscriptions at that size", time(age))),
     ];
     Some(effects.into_iter().flatten().collect::<Vec<_>>().join(", and "))
 }
@@ -46,7 +46,7 @@ mod tests {
             ("delete-after=24h", "deletes a stream 1 day after its last write"),
             (
                 "max-bytes=12",
-                "keeps only the last 12 bytes, and exceeds that size for up to 1 hour for subscriptions",
+                "keeps only the last 12 bytes, and waits up to 1 hour for subscriptions at that size",
             ),
             (
                 "max-bytes=1GiB, max-unacked-age=1500ms",

@@ -163,8 +163,8 @@ pub struct LinkedStream {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(extend("nullable" = true))]
     pub pending_messages: Option<Option<u64>>,
-    /// When a pending stream is shown: the time of its first pending message. It is null if that has
-    /// no stored time, and if storage is slow.
+    /// When a pending stream is shown: the time of its first pending message. It is null if that
+    /// has no stored time, and if storage is slow.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(extend("nullable" = true))]
     pub pending_since: Option<Option<String>>,

@@ -37,8 +37,9 @@ const PREPARED_MAX: usize = 4_096;
 /// No further check of a step begins after this many milliseconds. A check may wait for downloads.
 const STEP_MS_MAX: u64 = 200;
 
-/// The default wait for subscriptions ends when the disk or the quota of the bucket is this full, in
-/// percent. Writes would soon be refused otherwise, which is what a limit of size should prevent.
+/// The default wait for subscriptions ends when the disk or the quota of the bucket is this full,
+/// in percent. Writes would soon be refused otherwise, which is what a limit of size should
+/// prevent.
 const FULL_PERCENT: u128 = 80;
 
 /// Applies the retention rules of all streams.

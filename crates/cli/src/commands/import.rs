@@ -80,7 +80,7 @@ const EXAMPLES: &str = "\
 Columns: stream, bytes, appended_bytes, closed, and with --json differences
 
 Differences (export and restore-stream report them too):
-  rule_omitted          the rule has max-unacked-age, and is not set
+  rule_omitted          the rule waits for subscriptions, and is not set
   rule_replaced         an existing copy had another rule
   ages_restart          the rule's ages restart with the copy; ttl_restarts for the TTL
   expiry_omitted        the expiry has passed, so the copy has none

@@ -237,6 +237,7 @@ fn original(archive: &Archive, stream: &StreamMetadata) -> Original {
         ttl: stream.life.window().map(|window| window.to_string()),
         expires_at: stream.life.ends_at().map(|at| at.as_str().to_owned()),
         rule: stream.rule.as_ref().map(|rule| rule.0.to_string()),
+        is_awaited: false,
     }
 }
 

@@ -20,6 +20,8 @@ pub(crate) struct Original {
     pub(crate) ttl: Option<String>,
     pub(crate) expires_at: Option<String>,
     pub(crate) rule: Option<String>,
+    /// Whether its rule is keeping messages for a subscription right now.
+    pub(crate) is_awaited: bool,
 }
 
 #[derive(Clone, Copy)]
@@ -31,8 +33,8 @@ pub(crate) struct Position {
 /// Which retention rules are copied.
 #[derive(Debug, Clone, Copy, clap::Args)]
 pub(crate) struct Rules {
-    /// Also set retention rules with max-unacked-age. They discard unacknowledged messages unless
-    /// the target has subscriptions whose cursors are before those messages.
+    /// Also set retention rules that wait for subscriptions. They discard unacknowledged messages
+    /// unless the target has subscriptions whose cursors are before those messages.
     #[arg(long)]
     all_rules: bool,
 }
@@ -56,15 +58,14 @@ impl Original {
         self.expires_at.as_deref().filter(|at| self.ttl.is_none() && !has_passed(at))
     }
 
-    /// A rule that can wait for a subscription is omitted even if none is known: a credential may
-    /// not see all of them, and the server notices a wait only some time after a write.
+    /// The rule, unless it would discard messages that a subscription of the original needs.
     pub(crate) fn rule_of_copy(&self, rules: Rules) -> Option<&str> {
-        self.rule.as_deref().filter(|rule| rules.all_rules || !waits_for_subscriptions(rule))
+        self.rule.as_deref().filter(|rule| rules.all_rules || !self.waits_for_subscriptions(rule))
     }
 
     /// The rule, if a copy gets it only because of `--all-rules`.
     pub(crate) fn requested_rule(&self, rules: Rules) -> Option<&str> {
-        self.rule_of_copy(rules).filter(|rule| waits_for_subscriptions(rule))
+        self.rule_of_copy(rules).filter(|rule| self.waits_for_subscriptions(rule))
     }
 
     /// The differences that each copy has.
@@ -79,8 +80,11 @@ impl Original {
         found.add_if(self.expires_at.is_some() && is_endless, Difference::ExpiryOmitted);
         found
     }
-}
 
-fn waits_for_subscriptions(rule: &str) -> bool {
-    rule.contains("max-unacked-age=")
+    /// `max-unacked-age` counts even if no subscription is known: a credential may not see all of
+    /// them, and the server notices a wait only some time after a write. Most limits of size have
+    /// no subscription, so they count only during a wait.
+    fn waits_for_subscriptions(&self, rule: &str) -> bool {
+        self.is_awaited || rule.contains("max-unacked-age=")
+    }
 }

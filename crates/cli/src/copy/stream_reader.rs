@@ -168,6 +168,8 @@ impl<'a> StreamReader<'a> {
             ttl: header("stream-ttl"),
             expires_at: header("stream-expires-at"),
             rule: self.retention_rule().map(str::to_owned),
+            is_awaited: header("stream-retention-waits-for")
+                .is_some_and(|reason| reason.starts_with("subscription")),
         }
     }
 

@@ -402,7 +402,7 @@ fn fill(wire: &mut Wire, bucket: &str, count: u32) {
     made("DELETE", &at("released"), &[], "");
 
     // Retention rules, and a subscription whose wake nobody claims.
-    let rule = ("Stream-Retention", "max-age=36500d, max-messages=2");
+    let rule = ("Stream-Retention", "max-age=36500d, max-messages=2, max-unacked-age=1ms");
     made("PUT", &format!("/-/retention-rule/{bucket}-empty"), &[rule], "");
     let subscription = format!("/-/subscriptions/{bucket}/mail");
     let config = r#"{"type":"pull-wake","wake_stream":"wakes","pattern":"r*"}"#;

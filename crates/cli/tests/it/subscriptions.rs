@@ -219,3 +219,15 @@ fn seek_moves_one_or_all_cursors_and_workers_see_discarded_and_skipped_streams()
     let acked = json(&mail.with_wake("ack", &claim.ok(), &["--json"]).ok());
     assert!(acked["acks"] == 1 && acked["skipped"][0] == "order-2", "{acked}");
 }
+
+#[test]
+fn an_import_omits_a_limit_of_size_that_is_keeping_messages_for_a_pool() {
+    let directory = Directory::new();
+    let server = Server::start(&directory, DEMO);
+    Subscription(&server, &["demo/jobs"]).run("create", &["--stream=a", "--pool"]).ok();
+    server.create_json("demo/a", "[1,2,3]");
+    server.run(&["retention-rule", "demo/a", "max-messages=1"]).ok();
+    eventually("the wait", || server.json(&["head", "demo/a"])["retention_waits_for"].is_string());
+    let copied = server.json(&["import", &format!("{}/demo/a", server.url), "--as=demo/copy"]);
+    assert_eq!(copied["differences"][0], "rule_omitted");
+}

@@ -116,7 +116,7 @@ impl fmt::Display for SubscriptionRefusal {
             Self::Differs => f.write_str(
                 "The subscription exists with another configuration. Send its present values, \
                  change them with PATCH (headwater subscription update), or choose another id. A \
-                 new pool processes all retained messages again, unless it starts now.",
+                 new pool processes all retained messages again, unless it has \"start\":\"now\".",
             ),
             Self::UrlRejected(rule) => write!(f, "The webhook URL is not allowed: {rule}."),
             Self::Immutable(member) => write!(

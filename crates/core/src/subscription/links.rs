@@ -223,8 +223,8 @@ impl Subscription {
 }
 
 impl Stream {
-    /// Where a new link puts its cursor: at the tail, or by default in a pool at the oldest message,
-    /// since queued work would otherwise never run. `None` if it needs no cursor.
+    /// Where a new link puts its cursor: at the tail, or by default in a pool at the oldest
+    /// message, since queued work would otherwise never run. `None` if it needs no cursor.
     pub fn first_cursor(&self, config: &SubscriptionConfig, start: LinkStart) -> Option<Tail> {
         let tail = self.current_tail()?;
         if !config.is_pool() {

@@ -73,7 +73,8 @@ impl RuleState {
     }
 
     /// Keeps only the newest mark of each interval before `time`, or without intervals only the
-    /// newest one. The marks of the default wait would otherwise displace those of a long `max-age`.
+    /// newest one. The marks of the default wait would otherwise displace those of a long
+    /// `max-age`.
     fn merge_marks_before(&mut self, time: NodeTime, interval_ms: Option<u64>) {
         self.marks.dedup_by(|newer, older| {
             let is_merged = newer.at < time && !is_new_interval(older.at, newer.at, interval_ms);

@@ -88,7 +88,8 @@ impl SubscriptionBody {
         Unapplied { name, value: self.object[name].clone() }
     }
 
-    /// The configuration in a `PUT`. Its `type` decides which of `webhook` and `wake_stream` is read.
+    /// The configuration in a `PUT`. Its `type` decides which of `webhook` and `wake_stream` is
+    /// read.
     pub fn config(&self) -> Result<SubscriptionConfig, Refusal> {
         let pattern = self.pattern()?;
         let streams = self.if_present("streams", Self::streams)?.unwrap_or_default();

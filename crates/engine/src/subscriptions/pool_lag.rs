@@ -14,9 +14,9 @@ use crate::Usage;
 struct Lag {
     /// Since when messages have been pending.
     since: NodeTime,
-    /// The tail of an earlier wake, and the time of its claim. Once the cursor has passed that tail,
-    /// all pending messages are younger than the claim. So the lag of a busy stream that never quite
-    /// catches up does not grow without end.
+    /// The tail of an earlier wake, and the time of its claim. Once the cursor has passed that
+    /// tail, all pending messages are younger than the claim. So the lag of a busy stream that
+    /// never quite catches up does not grow without end.
     tail: Offset,
     claimed_at: NodeTime,
 }

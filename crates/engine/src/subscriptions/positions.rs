@@ -1,5 +1,5 @@
-//! Collects the facts about the offsets of an ack or a seek. An offset at a tail needs neither a wait
-//! for the log nor a lookup in storage.
+//! Collects the facts about the offsets of an ack or a seek. An offset at a tail needs neither a
+//! wait for the log nor a lookup in storage.
 
 use std::collections::HashSet;
 

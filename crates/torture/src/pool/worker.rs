@@ -1,5 +1,5 @@
-//! A worker of the pool. It keeps its wakes from round to round, and sometimes freezes one, abandons
-//! it, or ends its turn early. It also queues the work.
+//! A worker of the pool. It keeps its wakes from round to round, and sometimes freezes one,
+//! abandons it, or ends its turn early. It also queues the work.
 
 use headwater_plain_http::Request;
 use serde_json::{Value, json};

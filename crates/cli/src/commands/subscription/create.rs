@@ -17,8 +17,8 @@ use crate::units::DurationArg;
 
 /// Create a subscription.
 ///
-/// Existing streams start at their current ends, but in a pool at their oldest message, unless it has
-/// `--start now`. Streams created later start at their beginning.
+/// Existing streams start at their current ends, but in a pool at their oldest message, unless it
+/// has `--start now`. Streams created later start at their beginning.
 ///
 /// Repeating the command with the same settings has no effect and is no error. For a pool, only the
 /// settings that the command names are compared.

@@ -136,7 +136,8 @@ fn plan_move(
         expected_offset: None,
         incarnation: link.incarnation.clone(),
     };
-    // `--yes` confirms the command line, whatever workers do meanwhile. An answer confirms the count.
+    // `--yes` confirms the command line, whatever workers do meanwhile. An answer confirms the
+    // count.
     if args.yes {
         return Ok((as_given, distance));
     }

@@ -104,7 +104,8 @@ impl RuleCheck {
         let Self { metadata, rule, now, .. } = self;
         let apply = |action| Some(ApplyRule { id: metadata.id, rule: *rule, action });
         let wait = rule.max_unacked_age.or(rule.default_wait());
-        // The default wait delays neither `max-age` nor `delete-after`, which can be legal deadlines.
+        // The default wait delays neither `max-age` nor `delete-after`, which can be legal
+        // deadlines.
         let are_ages_exact = rule.max_unacked_age.is_none();
         let exact_age = rule.max_age.filter(|_| are_ages_exact);
         let too_old_to_wait = self.older_than(wait).max(self.older_than(exact_age));

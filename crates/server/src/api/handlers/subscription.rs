@@ -1,5 +1,5 @@
-//! Deletes subscriptions and changes their links (`protocol.md` §25), and has what the other requests
-//! on subscriptions share.
+//! Deletes subscriptions and changes their links (`protocol.md` §25), and has what the other
+//! requests on subscriptions share.
 
 mod access;
 pub(crate) mod claim;

@@ -77,7 +77,7 @@ fn mixed_cases_agree_on_the_fixed_seed_and_reach_every_counted_situation() {
     let Coverage(counts) = agree_on_cases(Workload::Mixed, 1, if is_quick() { 10 } else { 50 });
     let of_mixed = counts.iter().filter(|(situation, _)| !situation.contains(": "));
     let reached = of_mixed.filter(|(_, cases)| **cases > 0).count();
-    assert!(reached == 28 || (is_quick() && reached > 0), "{counts:#?}");
+    assert!(reached == 29 || (is_quick() && reached > 0), "{counts:#?}");
 }
 
 #[test]

@@ -19,7 +19,8 @@ pub(crate) struct Times {
     written: Vec<u64>,
     /// The time of the creation, the last append or the close.
     last_write: u64,
-    /// The time of the last write before the present rule. Older messages may count as written then.
+    /// The time of the last write before the present rule. Older messages may count as written
+    /// then.
     before_rule: u64,
     /// The time of each snapshot of the application, with its record.
     published: Vec<(u64, usize)>,

@@ -72,15 +72,15 @@ pub(crate) fn check_logged(expected: &Subscription) -> Check {
 /// Checks a wake at the time when it is handed to a worker or a receiver.
 pub(crate) fn check_wake(model: &Model, wake: &Wake, now: u64) -> Check {
     let found = model.subscriptions.get(&wake.name);
-    let Some((subscription, wake)) = found.and_then(|it| Some((it, it.wakes.current.as_ref()?)))
+    let Some((subscription, current)) = found.and_then(|it| Some((it, it.wakes.current.as_ref()?)))
     else {
         return violation!("a wake is sent that has not begun");
     };
     equal("fence", &Some(wake.fence.clone()), &subscription.wakes.fence(now))?;
-    if model.is_outdated(wake) {
+    if model.is_outdated(current) {
         return violation!("a wake is sent whose streams cannot be read as announced");
     }
-    for name in wake.announced.keys().filter(|name| subscription.links(name)) {
+    for name in current.announced.keys().filter(|name| subscription.links(name)) {
         if !wake.links.iter().any(|link| link.name == *name) {
             return violation!("the wake omits {}", name.key());
         }
@@ -88,10 +88,10 @@ pub(crate) fn check_wake(model: &Model, wake: &Wake, now: u64) -> Check {
     let is_pending =
         |name: &&_| wake.links.iter().any(|link| link.name == **name && link.has_pending());
     let sent: Vec<_> = wake.links.iter().map(|link| &link.name).filter(is_pending).collect();
-    let stored = wake.tails.iter().map(|tail| &tail.name).filter(is_pending).collect();
+    let stored = current.tails.iter().map(|tail| &tail.name).filter(is_pending).collect();
     equal("order of the pending streams", &sent, &stored)?;
     wake.links.iter().try_for_each(|link| {
-        let tail = wake.announced.get(&link.name).map_or(0, |(_, tail)| *tail);
+        let tail = current.announced.get(&link.name).map_or(0, |(_, tail)| *tail);
         check_link(model, subscription, link, tail)
     })
 }

@@ -47,9 +47,9 @@ impl Clients {
 
     /// Whether a webhook request of this wake waits for its response.
     pub(super) fn is_unanswered(&self, name: &SubscriptionName, wake_id: &str) -> bool {
-        let mut leases = self.webhooks.iter().map(|webhook| &webhook.delivery.lease);
+        let mut wakes = self.webhooks.iter().map(|webhook| &webhook.delivery.wake);
         self.answering.as_deref() == Some(wake_id)
-            || leases.any(|it| it.name == *name && it.fence.wake_id == wake_id)
+            || wakes.any(|it| it.name == *name && it.fence.wake_id == wake_id)
     }
 }
 

@@ -20,8 +20,8 @@ const WAIT_MAX: Duration = Duration::from_millis(500);
 /// The most streams that one response looks up at a time.
 const LOOKUPS_MAX: usize = 4;
 
-/// Sets `acked_record`, `pending_messages` and `pending_since`. Each of `uncounted` has its index in
-/// `streams`, and must be durable.
+/// Sets `acked_record`, `pending_messages` and `pending_since`. Each of `uncounted` has its index
+/// in `streams`, and must be durable.
 pub(super) async fn add_pending_messages(
     owner: &OwnerHandle,
     bucket: &BucketId,

@@ -126,7 +126,8 @@ fn all_offsets(acks: &[Ack]) -> Vec<(StreamName, Offset)> {
     acks.iter().flat_map(|ack| &ack.offsets).cloned().collect()
 }
 
-/// The response with all results, or with the result of the only wake. A success has the status `success`.
+/// The response with all results, or with the result of the only wake. A success has the status
+/// `success`.
 fn reply(
     mut results: impl Iterator<Item = Result<AckResult, Refusal>>,
     is_list: bool,

@@ -212,7 +212,7 @@ impl Process {
         let is_busy = engine.subscriptions.drive();
         self.with_pool(Term::follow);
         while let Some(mut delivery) = engine.subscriptions.next_delivery() {
-            let mut bucket = delivery.lease.name.bucket().clone();
+            let mut bucket = delivery.wake.name.bucket().clone();
             if self.shared.has(Bug::ForeignWake) && self.cluster > 0 {
                 bucket = bucket_id(BUCKETS[2]);
             }
