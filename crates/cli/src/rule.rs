@@ -46,7 +46,8 @@ mod tests {
             ("delete-after=24h", "deletes a stream 1 day after its last write"),
             (
                 "max-bytes=12",
-                "keeps only the last 12 bytes, and waits up to 1 hour for subscriptions at that size",
+                "keeps only the last 12 bytes, and waits up to 1 hour for subscriptions at that \
+                 size",
             ),
             (
                 "max-bytes=1GiB, max-unacked-age=1500ms",
