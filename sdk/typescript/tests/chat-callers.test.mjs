@@ -52,7 +52,7 @@ for (const [name, client] of Object.entries(CLIENTS)) {
     }
     for (const method of ["respond", "stop", "delete"]) {
       await assert.rejects(
-        ben.run(() => chats[method](ada.id, [QUESTION], unfinished)),
+        ben.run(() => chats[method](ada.id, [QUESTION], unfinished, POST)),
         { status: 403 },
       )
     }

@@ -128,7 +128,7 @@ test("at a gap, a bootstrap names skipGaps, and a state handle does not", async 
   await stream.append([1, 2, 3])
   await until(async () => Number((await stream.head()).retainedOffset) > 0)
   await assert.rejects(stream.bootstrap().next(), /OFFSET_TRIMMED.*skipGaps: true/)
-  await assert.rejects(stream.state(SUM).load(), /OFFSET_TRIMMED.*covers them$/)
+  await assert.rejects(stream.state(SUM).load(), /OFFSET_TRIMMED.*covers them \(stream [^)]+\)$/)
 })
 
 test("in an outage, waiting updates fail together with the first", async () => {

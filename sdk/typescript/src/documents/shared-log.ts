@@ -3,7 +3,7 @@
 import type { Endpoint } from "../endpoint.js"
 import { ForeignResponse, HeadwaterError, hasCode, hasStatus } from "../errors.js"
 import type { ConnectionState, Request } from "../http/connection.js"
-import { childController, onAbort } from "../signals.js"
+import { childController, onAbort, timerMs } from "../signals.js"
 import type { Stream } from "../stream.js"
 import { KEEPALIVE_BYTES, page } from "../write/page-exit.js"
 import { protectFromRule } from "../write/protection.js"
@@ -401,7 +401,7 @@ export class SharedLog<T> {
   /** A log that has not loaded reads on for `waitMs`, so that it does not store a copy again. */
   async #queueBacklog(waitMs: number) {
     if (!this.#loaded) {
-      const timer = waitMs < Infinity ? setTimeout(() => this.#reading.abort(), waitMs) : undefined
+      const timer = setTimeout(() => this.#reading.abort(), timerMs(waitMs))
       await this.#following.finally(() => clearTimeout(timer))
     }
     const update = this.#binding.takeBacklog?.(Infinity)
