@@ -1,7 +1,6 @@
 /** The entries of a response of `POST /-/read`. */
 
-import { fromBase64 } from "../codec.js"
-import type { Endpoint } from "../endpoint.js"
+import { type Codec, fromBase64 } from "../codec.js"
 import { ForeignResponse } from "../errors.js"
 import { isObject } from "../kinds.js"
 import type { Batch } from "./batch.js"
@@ -39,7 +38,7 @@ export function copyJson<V>(value: V): V {
   ) as V
 }
 
-export function toBatch<T>({ codec }: Pick<Endpoint<T>, "codec">, entry: Entry): Batch<T> {
+export function toBatch<T>({ codec }: { codec: Codec<T> }, entry: Entry): Batch<T> {
   const decode = (text: unknown) => codec.decode(fromBase64(String(text)))
   return {
     messages: entry.encoding ? entry.messages.map(decode) : (entry.messages as T[]),
