@@ -45,8 +45,7 @@ async def take_step(state: State) -> dict[str, str]:
 
 
 async def run(inbox: str, batch: Batch) -> None:
-    mine = bucket.with_lease(batch.lease)
-    session = mine.stream(inbox.replace("inbox.", "session.", 1)).state(SESSION, snapshots=True)
+    session = sessions(inbox.replace("inbox.", "session.", 1)).with_lease(batch.lease)
 
     async def advance(state: State) -> State:
         event = await take_step(state)
@@ -67,6 +66,7 @@ async def main() -> None:
 
 client = AsyncHeadwater(URL, KEY)
 bucket = client.bucket("demo")
+sessions = bucket.states(SESSION, snapshots=True)
 if __name__ == "__main__":
     with suppress(KeyboardInterrupt):
         asyncio.run(main())

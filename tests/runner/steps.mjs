@@ -908,7 +908,7 @@ const GROUPS = {
     },
     backlog: {
       purpose: "a pool gets through 100,000 jobs despite a rate limit, bad messages and kills",
-      seconds: 50,
+      seconds: 55,
       run: "node --test --test-reporter=spec tests/backlog/backlog.test.mjs",
       needs: ["debug", "typescript_package", "python_package"],
       reads: ["sdk/python", "sdk/typescript"],

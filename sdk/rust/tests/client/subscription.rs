@@ -96,18 +96,18 @@ fn a_failing_stream_is_reported_and_comes_again_after_the_other_ones() -> Result
 }
 
 #[test]
-fn each_page_is_acknowledged_before_the_next_one() -> Result<()> {
+fn a_wake_continues_with_the_next_page() -> Result<()> {
     let server = Server::new();
     let (subscription, first, _) = subscribe(&server)?;
     let large = format!("\"{}\"", "x".repeat(60_000));
     let offsets = [first.append(&*large)?.offset, first.append(&*large)?.offset];
-    let mut cursors = Vec::new();
-    work(&subscription, |_| {
-        let linked = subscription.streams().flatten().find(|linked| linked.has_pending);
-        cursors.push(linked.unwrap().acked_offset);
+    let mut ends = Vec::new();
+    work(&subscription, |Delivery { batch, .. }| {
+        ends.push(batch.offset);
         Ok(())
     });
-    assert_eq!(cursors[1..], offsets[..1]);
+    assert_eq!(ends, offsets);
+    assert!(subscription.streams().flatten().any(|linked| linked.acked_offset == offsets[1]));
     Ok(())
 }
 
