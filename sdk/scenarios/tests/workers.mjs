@@ -193,7 +193,9 @@ export default {
 
   async "a retry saves each batch, and does not end before it is back at its size"(context) {
     const jobs = await pendingJobs(context, 2, POOL, range(10))
-    await context.direct("POST", `${jobs.url}/seek`, { cursors: [{ stream: "job-1", offset: "now" }] })
+    await context.direct("POST", `${jobs.url}/seek`, {
+      cursors: [{ stream: "job-1", offset: "now" }],
+    })
     jobs.start("work", { max_batch: 4 })
     await jobs.areRunning(1)
     jobs.end(500)
