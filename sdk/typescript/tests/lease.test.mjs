@@ -2,6 +2,7 @@
 
 import assert from "node:assert/strict"
 import { test } from "node:test"
+import { setImmediate as nextTurn } from "node:timers/promises"
 import { Headwater, updateAll } from "headwater-client"
 import { heldUntil, openProxy } from "../../scenarios/tests/proxy.mjs"
 import { newPool, work } from "./pool-support.mjs"
@@ -83,8 +84,9 @@ test("each write fails once its lease has ended, and reads go on", async (t) => 
 
 test("appends share a request only with those of the same lease", async (t) => {
   const { proxy, call, plain, mine, endLease } = await leased(t)
-  const appendBoth = () =>
-    Promise.allSettled(range(4).map((n) => (n % 2 ? mine : plain).stream("log").append([n])))
+  // With keys, the calls are not joined, and so use the shared route.
+  const append = (n) => (n % 2 ? mine : plain).stream("log").append([n], { key: `key-${n}` })
+  const appendBoth = () => Promise.allSettled(range(4).map(append))
   await appendBoth()
   const sent = () => proxy.requests.splice(0).map(({ headers }) => headers["stream-lease"])
   assert.deepEqual(new Set(sent()), new Set([undefined, call.lease]))
@@ -92,6 +94,7 @@ test("appends share a request only with those of the same lease", async (t) => {
   const codes = (await appendBoth()).map(({ reason }) => reason?.code)
   assert.deepEqual(codes, [undefined, "FENCED", undefined, "FENCED"])
   sent()
+  await nextTurn()
   await Promise.all(["log", "job-0"].map((id) => plain.stream(id).append([1])))
   assert.equal(proxy.requests.length, 1, "a refused lease does not suspend the shared route")
 })

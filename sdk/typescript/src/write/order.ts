@@ -100,6 +100,7 @@ class Queue {
   readonly #failures = new Map<Waiting, unknown>()
   /** Shrinks while rounds are refused as a whole, until the call that causes this is alone. */
   #maxCalls = MAX_REQUEST_APPENDS
+  /** Whether another call has waited while the present leader was leading. */
   #hadSeveralCalls = false
 
   constructor(remove: () => void, callerToken?: CallerToken) {
@@ -139,6 +140,7 @@ class Queue {
     const wakeNext = () => {
       const [next] = this.#calls
       this.#leader = next
+      this.#hadSeveralCalls = this.#calls.size > 1
       if (next) next.wake?.()
       else this.#remove()
     }

@@ -81,6 +81,7 @@ class _Queue:
     _leader: Call | None = None
     # It shrinks while rounds are refused as a whole, until the call that causes this is alone.
     _max_calls = MAX_REQUEST_APPENDS
+    # Whether another call has waited while the present leader was leading.
     _had_several_calls = False
 
     def __init__(self, owner: OrderedAppends, key: QueueKey) -> None:
@@ -125,6 +126,7 @@ class _Queue:
 
     def _hand_over(self) -> None:
         self._leader = next(iter(self._calls), None)
+        self._had_several_calls = len(self._calls) > 1
         if not self._leader:
             del self._owner.queues[self._key]
         elif self._leader.changed:

@@ -146,7 +146,7 @@ impl Driver {
         }
         let settings = &self.queue.session.settings;
         let mut state = self.queue.state.lock();
-        let (resumption, resumed) = state.driver_has_task.then(oneshot::channel).unzip();
+        let (resumption, resumed) = (state.calls.len() > 1).then(oneshot::channel).unzip();
         let resumption = resumption.map(Arc::new);
         let mut settled = Settled { resumed, ..Settled::default() };
         let mut outage = None;
