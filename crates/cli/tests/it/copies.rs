@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 
-use crate::fake::{answer, serve};
+use crate::fake::{answer, no_producers, serve};
 use crate::import::{document, settings};
 use crate::retention::trimmed_log;
 use crate::support::{DEMO, Directory, Run, Server, eventually, json, lines, run};
@@ -238,8 +238,10 @@ fn import_starts_again_if_the_snapshot_is_replaced_meanwhile() {
     let page = ok("vnd.headwater.frames", 4, "\0\0\0\x011\0\0\0\x012");
     let (head, missing) = (ok("json", 4, ""), answer("404 Not Found", "", ""));
     let version = answer("200 OK", "", r#"{"name":"headwater"}"#);
-    let first = [version, ok("json", 2, ""), page.clone(), missing.clone(), head.clone()];
-    let second = [head, page, ok("octet-stream", 4, ""), ok("octet-stream", 4, "new")];
+    let first =
+        [version, ok("json", 2, ""), no_producers(), page.clone(), missing.clone(), head.clone()];
+    let second =
+        [head, no_producers(), page, ok("octet-stream", 4, ""), ok("octet-stream", 4, "new")];
     let settings = [ok("json", 4, "{}"), missing.clone(), missing];
     let (url, _serving) = serve([&first[..], &second, &settings].concat());
     server.run(&["import", &format!("{url}/demo/copy")]).ok();

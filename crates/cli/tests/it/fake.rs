@@ -28,6 +28,11 @@ pub(crate) fn serve(answers: Vec<String>) -> (String, JoinHandle<Vec<String>>) {
     (url, serving)
 }
 
+/// The response of Headwater to `GET {stream}/producers`, for a stream without any.
+pub(crate) fn no_producers() -> String {
+    answer("200 OK", "", r#"{"producers":[],"has_more":false}"#)
+}
+
 /// Answers each request by `respond`, and returns its URL.
 pub(crate) fn listen(mut respond: impl FnMut(&Received) -> Vec<u8> + Send + 'static) -> String {
     const REQUESTS_MAX: usize = 500;

@@ -5,7 +5,7 @@ mod extensions;
 
 use serde_json::{Value, json};
 
-use crate::fake::{answer, cut_off, listen, serve};
+use crate::fake::{answer, cut_off, listen, no_producers, serve};
 use crate::retention::trimmed_log;
 use crate::support::{DEMO, Directory, Server, lines, numbered, run};
 
@@ -218,7 +218,12 @@ fn sources_that_cannot_be_copied_end_with_their_reason() {
             "no progress",
         ),
         ("/a", vec![not_found(), page("z", ""), page("z", "{}")], 1, "unexpected JSON"),
-        ("/a", vec![version, page("2", ""), page("2", "[1]")], 1, "boundaries of messages"),
+        (
+            "/a",
+            vec![version, page("2", ""), no_producers(), page("2", "[1]")],
+            1,
+            "boundaries of messages",
+        ),
     ] {
         let (url, serving) = serve(answers);
         let output = target.run(&["import", &format!("{url}/v1/stream{path}")]).fails_with(code);

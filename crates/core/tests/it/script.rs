@@ -96,10 +96,12 @@ fn every_refusal_and_every_receipt_is_in_some_script() {
     assert!(missing.is_empty(), "no script produces {missing:?}");
 }
 
-/// What no script can bring about: a message of 4 GiB, and the quotas, which are counted over all
-/// shards by the engine and refused there.
-const NOT_DECIDED_HERE: [&str; 5] = [
+/// What no script can bring about: a message of 4 GiB, the quotas, which are counted over all
+/// shards by the engine and refused there, and the server's memory for requests.
+const NOT_DECIDED_HERE: [&str; 7] = [
     "MESSAGE_TOO_LARGE",
+    "BODY_TOO_LARGE",
+    "OVERLOADED",
     "MEMORY_FULL",
     "STREAM_LIMIT",
     "BUCKET_STREAM_LIMIT",

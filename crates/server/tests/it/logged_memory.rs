@@ -42,7 +42,7 @@ fn other_requests_store_the_appends_that_fit_and_invite_a_retry_of_the_rest() {
     let stored = statuses.iter().take_while(|status| **status == 204).count();
     assert!((100..200).contains(&stored), "{stored}");
     assert!(statuses[stored..].iter().all(|status| *status == 503), "{statuses:?}");
-    assert_eq!(answer["results"][stored]["effect"], "not_applied");
+    assert_eq!(answer["results"][stored]["effect"], "not-applied");
     assert_eq!(server.send(get("/demo/large/attrs")).value()["n"], stored - 1);
     server.send(changes("large", 100, true)).expect(200);
 }

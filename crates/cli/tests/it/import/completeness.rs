@@ -5,7 +5,7 @@ use std::process::Stdio;
 use serde_json::json;
 
 use super::{AT_END, not_found, page};
-use crate::fake::{answer, serve};
+use crate::fake::{answer, no_producers, serve};
 use crate::support::{DEMO, Directory, Run, Server, exchange, json, lines};
 
 const TEXT: &str = "text/plain";
@@ -50,6 +50,7 @@ fn a_short_page_of_headwater_exits_with_7() {
     let (url, _serving) = serve(vec![
         answer("200 OK", "", r#"{"name":"headwater"}"#),
         page(TEXT, "6", "", ""),
+        no_producers(),
         page("application/vnd.headwater.frames", "6", AT_END, "\0\0\0\x03abc"),
     ]);
     let message = target.run(&["import", &format!("{url}/demo/a")]).fails_with(7);
