@@ -22,6 +22,7 @@ use tokio::time::timeout;
 use tokio_rustls::rustls::ClientConfig;
 use tower_service::Service;
 
+use crate::cause::Cause;
 use crate::platform;
 use crate::proxies::Proxies;
 use crate::tcp::{Socket, Sockets};
@@ -32,7 +33,7 @@ type Connecting<T> = Pin<Box<dyn Future<Output = Result<T, BoxError>> + Send>>;
 /// A connection to a host or to its proxy, with TLS only if the proxy has an `https://` URL.
 type Hop = MaybeHttpsStream<Socket>;
 
-/// The connector of a `hyper_util` client. Each request needs [`Connector::authorize`].
+/// Opens the connections of a [`Client`](crate::Client).
 #[derive(Clone)]
 pub struct Connector {
     tcp: HttpConnector,
@@ -64,14 +65,13 @@ impl Connector {
     }
 
     /// The same connector, with direct connections to all hosts.
-    #[must_use]
-    pub fn without_proxies(self) -> Self {
+    pub(crate) fn without_proxies(self) -> Self {
         Self { proxies: Arc::default(), ..self }
     }
 
     /// Adds the credentials of the proxy to a request, and moves those in its URL to
     /// `Authorization`, unless it has that header.
-    pub fn authorize<B>(&self, request: &mut Request<B>) {
+    pub(crate) fn authorize<B>(&self, request: &mut Request<B>) {
         if let Some((url, credentials)) = split_credentials(request.uri()) {
             *request.uri_mut() = url;
             request.headers_mut().entry(AUTHORIZATION).or_insert(credentials);
@@ -92,10 +92,10 @@ impl Connector {
         };
         let cause = match timeout(self.connect_timeout, self.open_through(&proxy, url)).await {
             Ok(Ok(hop)) => return Ok(hop),
-            Ok(Err(error)) => root_cause(&*error),
-            Err(elapsed) => elapsed.to_string(),
+            Ok(Err(error)) => Cause::of(&*error),
+            Err(elapsed) => Cause::of(&elapsed),
         };
-        Err(format!("proxy {}: {cause}", proxy.uri()).into())
+        Err(Cause { text: format!("proxy {}: {cause}", proxy.uri()), ..cause }.into())
     }
 
     /// HTTPS takes a tunnel. HTTP is forwarded, since proxies often allow CONNECT only to port 443.
@@ -159,11 +159,6 @@ impl Service<Uri> for Hops {
     fn call(&mut self, url: Uri) -> Self::Future {
         Box::pin(self.0.clone().open_hop(url))
     }
-}
-
-/// The text of the innermost error. The outer ones may contain URLs, which can contain tokens.
-pub fn root_cause(error: &dyn Error) -> String {
-    error.source().map_or_else(|| error.to_string(), root_cause)
 }
 
 fn is_https(url: &Uri) -> bool {

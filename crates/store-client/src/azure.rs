@@ -16,7 +16,7 @@ use object_store::path::Path;
 
 use self::namespace::Listings;
 use crate::backend::{Backend, Objects, generic};
-use crate::connector::{Bundle, Pool};
+use crate::connector::{self, Bundle};
 use crate::failure::refused;
 use crate::refresh::{self, EXPIRY_MARGIN};
 use crate::store::Result;
@@ -57,8 +57,9 @@ pub(crate) fn open(container: &str, variables: Variables<'_>) -> Result<Azure> {
     let chosen = Endpoint::first([(endpoint_setting, variables.endpoint(ENDPOINT)?)]);
     let default = || format!("https://{account}.blob.core.windows.net");
     let endpoint = chosen.as_ref().map_or_else(default, |chosen| chosen.url.clone());
-    let pool = Pool::new(variables, &endpoint, Bundle::of(variables, "AZURE_STORAGE_CA_BUNDLE")?)?;
-    let transport = Transport::with_endpoint(pool.clone(), chosen.as_ref());
+    let http =
+        connector::client(variables, &endpoint, Bundle::of(variables, "AZURE_STORAGE_CA_BUNDLE")?)?;
+    let transport = Transport::with_endpoint(http.clone(), chosen.as_ref());
     let mut builder = MicrosoftAzureBuilder::new()
         .with_account(&account)
         .with_endpoint(endpoint.clone())
@@ -70,7 +71,7 @@ pub(crate) fn open(container: &str, variables: Variables<'_>) -> Result<Azure> {
         }
     }
     let is_managed = !variables.is_set(CLIENT_SECRET) && !variables.is_set(FEDERATED_TOKEN);
-    let tokens = Transport::new(if is_managed { pool.without_proxy() } else { pool });
+    let tokens = Transport::new(if is_managed { http.without_proxies() } else { http });
     let source = builder.clone().with_http_connector(tokens.for_credentials()).build();
     let source = source
         .map_err(|_quotes_secret| refused(format!("invalid {ACCOUNT_KEY} or {SAS_TOKEN}")))?;

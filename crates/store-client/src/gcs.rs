@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use headwater_connector::root_cause;
+use headwater_connector::{causes, root_cause};
 use object_store::gcp::{
     GcpCredential, GcpCredentialProvider, GoogleCloudStorage, GoogleCloudStorageBuilder,
     GoogleConfigKey as Key,
@@ -17,7 +17,7 @@ use object_store::{ObjectStoreExt, StaticCredentialProvider};
 
 use self::metadata::MetadataServer;
 use crate::backend::{Backend, Objects};
-use crate::connector::Pool;
+use crate::connector;
 use crate::failure::refused;
 use crate::refresh;
 use crate::store::Result;
@@ -49,8 +49,8 @@ pub(crate) fn open(bucket: &str, variables: Variables<'_>) -> Result<GoogleCloud
     let endpoint =
         Endpoint::first([(EMULATOR, emulator.clone()), (BASE_URL, variables.endpoint(BASE_URL)?)]);
     let url = endpoint.as_ref().map_or(DEFAULT_ENDPOINT, |endpoint| &endpoint.url);
-    let pool = Pool::new(variables, url, None)?;
-    let transport = Transport::with_endpoint(pool.clone(), endpoint.as_ref());
+    let http = connector::client(variables, url, None)?;
+    let transport = Transport::with_endpoint(http.clone(), endpoint.as_ref());
     let mut builder =
         GoogleCloudStorageBuilder::new().with_bucket_name(bucket).with_retry(no_retries());
     // From version 0.14.3 on, the library would delete each object by a batch of the JSON API,
@@ -74,7 +74,7 @@ pub(crate) fn open(bucket: &str, variables: Variables<'_>) -> Result<GoogleCloud
         None if emulator.is_some() => {
             Arc::new(StaticCredentialProvider::new(GcpCredential { bearer: String::new() }))
         }
-        None => Arc::new(MetadataServer::new(variables, &pool)?),
+        None => Arc::new(MetadataServer::new(variables, &http)?),
     };
     let credentials = refresh::in_background(source, EXPIRY_MARGIN);
     builder.with_credentials(credentials).with_http_connector(transport).build().map_err(refused)
@@ -110,7 +110,11 @@ fn account_of_gcloud(variables: Variables<'_>) -> Result<Option<Account>> {
 /// Shows only errors of the file system. Those of the parser can quote the key.
 fn invalid(origin: &str, error: &object_store::Error) -> crate::store::Error {
     let cause = root_cause(error);
-    let reason = if cause.contains("(os error ") {
+    let is_of_file_system = causes(error).any(|cause| {
+        cause.downcast_ref().and_then(std::io::Error::raw_os_error).is_some()
+            || cause.downcast_ref().is_some_and(serde_json::Error::is_io)
+    });
+    let reason = if is_of_file_system {
         &cause
     } else {
         "use the JSON key of a service account, or a user's credentials from gcloud; \

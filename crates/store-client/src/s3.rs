@@ -15,7 +15,7 @@ use object_store::path::Path;
 use self::checksum::{ContentMd5, Digests};
 use self::profile::Profile;
 use crate::backend::{Backend, Objects};
-use crate::connector::{Bundle, Pool};
+use crate::connector::{self, Bundle};
 use crate::failure::refused;
 use crate::refresh::{self, EXPIRY_MARGIN};
 use crate::store::Result;
@@ -40,7 +40,7 @@ pub(crate) fn open(bucket: &str, variables: Variables<'_>) -> Result<S3> {
     let url = bucket_url(bucket, &region, endpoint.as_ref(), variables, &profile)?;
     let bundle = Bundle::of(variables, "AWS_CA_BUNDLE")?
         .or(profile.read(|settings| Bundle::of(settings, "ca_bundle"))?);
-    let pool = Pool::new(variables, &url, bundle)?;
+    let http = connector::client(variables, &url, bundle)?;
     let builder = AmazonS3Builder::new()
         .with_bucket_name(bucket)
         .with_region(&region)
@@ -50,10 +50,10 @@ pub(crate) fn open(bucket: &str, variables: Variables<'_>) -> Result<S3> {
         .with_retry(no_retries())
         .with_conditional_put(S3ConditionalPut::ETagMatch)
         .with_disable_bulk_delete(true);
-    let source = credentials::provider(builder.clone(), &region, variables, profile, &pool)?;
+    let source = credentials::provider(builder.clone(), &region, variables, profile, &http)?;
     let credentials = refresh::in_background(source, EXPIRY_MARGIN);
     let builder = encryption::configure(builder, variables)?.with_credentials(credentials.clone());
-    let transport = Transport::with_endpoint(pool, endpoint.as_ref());
+    let transport = Transport::with_endpoint(http, endpoint.as_ref());
     let algorithm = checksum::algorithm(variables)?;
     let md5 = ContentMd5 { transport, credentials, region, digests: Digests::default() };
     let digests = algorithm.is_none().then(|| md5.digests.clone());

@@ -1,21 +1,22 @@
-//! Sends the HTTP requests of `object_store` through a connection pool.
+//! Sends the HTTP requests of `object_store`.
 
 use std::sync::Arc;
 
 use async_trait::async_trait;
-use headwater_connector::root_cause;
+use headwater_connector::{CertificateFault, root_cause};
 use http::header::{AUTHORIZATION, CONTENT_LENGTH, CONTENT_RANGE};
 use http::response::Parts;
 use http::{HeaderValue, StatusCode};
 use http_body_util::BodyExt;
 use hyper::body::{Body, Incoming};
+use hyper_util::client::legacy::connect::capture_connection;
 use object_store::client::{
     HttpClient, HttpConnector, HttpError, HttpErrorKind, HttpRequest, HttpResponse, HttpService,
 };
 use object_store::{ClientOptions, RetryConfig};
 
 use crate::call::{CALL, Outcome};
-use crate::connector::Pool;
+use crate::connector::Client;
 use crate::deadline::Deadline;
 use crate::failure::{Failure, refused, transient};
 use crate::request::{Request, SMALL_RESPONSE_BYTES_MAX};
@@ -35,7 +36,7 @@ pub(crate) fn unsent(error: impl std::error::Error + Send + Sync + 'static) -> H
 
 #[derive(Debug, Clone)]
 pub(crate) struct Transport {
-    pool: Pool,
+    http: Client,
     is_for_credentials: bool,
     /// The setting that has chosen the store's endpoint, for errors.
     endpoint_setting: Option<&'static str>,
@@ -43,13 +44,13 @@ pub(crate) struct Transport {
 }
 
 impl Transport {
-    pub(crate) fn new(pool: Pool) -> Self {
-        Self { pool, is_for_credentials: false, endpoint_setting: None, authorization: None }
+    pub(crate) fn new(http: Client) -> Self {
+        Self { http, is_for_credentials: false, endpoint_setting: None, authorization: None }
     }
 
     /// A transport whose errors name the setting of `endpoint`.
-    pub(crate) fn with_endpoint(pool: Pool, endpoint: Option<&Endpoint>) -> Self {
-        Self { endpoint_setting: endpoint.map(|endpoint| endpoint.setting), ..Self::new(pool) }
+    pub(crate) fn with_endpoint(http: Client, endpoint: Option<&Endpoint>) -> Self {
+        Self { endpoint_setting: endpoint.map(|endpoint| endpoint.setting), ..Self::new(http) }
     }
 
     /// A transport whose responses are never taken for statements about a key.
@@ -71,8 +72,15 @@ impl Transport {
             request.headers_mut().insert(CONTENT_LENGTH, HeaderValue::from(0));
         }
         let deadline = CALL.with(|call| Arc::clone(&call.deadline));
-        let request = request.map(|body| Upload::new(body, Arc::clone(&deadline)));
-        let response = self.pool.request(request).await.map_err(|error| broken(&error))?;
+        let mut request = request.map(|body| Upload::new(body, Arc::clone(&deadline)));
+        let connection = capture_connection(&mut request);
+        let response = self.http.send(request).await.map_err(|error| broken(&error))?;
+        // MinIO closes the connection after a 412, without `Connection: close`.
+        if response.status() == StatusCode::PRECONDITION_FAILED
+            && let Some(connection) = connection.connection_metadata().as_ref()
+        {
+            connection.poison();
+        }
         deadline.received(0);
         let (mut head, body) = response.into_parts();
         if !head.status.is_success() {
@@ -164,10 +172,9 @@ async fn read(
     Ok(Some(bytes))
 }
 
-fn broken(error: &dyn std::error::Error) -> Error {
-    // The error of rustls is inside nested I/O errors, which `source` does not expose.
+fn broken(error: &(dyn std::error::Error + 'static)) -> Error {
     let cause = root_cause(error);
-    if cause.starts_with("invalid peer certificate") {
+    if CertificateFault::of(error).is_some() {
         return refused(format!("{cause}: check the endpoint and the CA bundle"));
     }
     transient(cause)

@@ -20,7 +20,7 @@ pub use crate::transport::is_dead;
 /// its host.
 pub fn connect(client: Headwater, connector: Connector, max_idle_connections: usize) -> Headwater {
     client.with_settings(|settings| {
-        settings.transport = Transport::pooled(connector, max_idle_connections);
+        settings.transport = Transport::hyper(connector, max_idle_connections);
         settings.trust = Trust::Host;
     })
 }

@@ -1,8 +1,8 @@
-//! What carries a request: hyper's connection pool, or the application's own HTTP client.
+//! What carries a request: hyper's client, or the application's own HTTP client.
 
 mod body;
+mod connections;
 mod failure;
-mod pool;
 mod provider;
 #[cfg(feature = "reqwest")]
 mod reqwest;
@@ -24,10 +24,10 @@ use http_body_util::{Either, Full};
 use tokio::time::timeout;
 
 pub(crate) use self::body::Body;
+use self::connections::Connections;
 use self::failure::Silence;
 pub use self::failure::is_dead;
 pub(crate) use self::failure::of_io;
-use self::pool::Pool;
 use crate::error::Result;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
@@ -51,23 +51,23 @@ pub trait HttpClient: Send + Sync + 'static {
 
 type Chunks = BoxStream<'static, io::Result<Bytes>>;
 
-/// Its errors keep their kind for raw requests. [`of_io`] converts them for all others.
+/// Sends requests. A raw request needs the kind of an I/O error, and all others call [`of_io`].
 #[derive(Clone)]
 pub(crate) enum Transport {
-    Pool(Arc<Pool>),
+    Hyper(Arc<Connections>),
     Own(Arc<dyn HttpClient>),
 }
 
 impl Default for Transport {
     fn default() -> Self {
         let connector = Connector::new(Proxies::from_env(), CONNECT_TIMEOUT, tls::on_first_use());
-        Self::pooled(connector, MAX_IDLE_CONNECTIONS)
+        Self::hyper(connector, MAX_IDLE_CONNECTIONS)
     }
 }
 
 impl Transport {
-    pub(crate) fn pooled(connector: Connector, max_idle_connections: usize) -> Self {
-        Self::Pool(Arc::new(Pool::new(connector, max_idle_connections)))
+    pub(crate) fn hyper(connector: Connector, max_idle_connections: usize) -> Self {
+        Self::Hyper(Arc::new(Connections::new(connector, max_idle_connections)))
     }
 
     /// Waits `head_limit` for the response to begin, and then `limit` for each part of its body.
@@ -79,7 +79,9 @@ impl Transport {
     ) -> io::Result<Response<Body>> {
         let response = async {
             match self {
-                Self::Pool(pool) => pool.send(request.map(Full::new).map(Either::Left)).await,
+                Self::Hyper(connections) => {
+                    connections.send(request.map(Full::new).map(Either::Left)).await
+                }
                 Self::Own(client) => {
                     let response = client.send(request).await.map_err(io::Error::other)?;
                     Ok(response.map(|chunks| chunks.map_err(io::Error::other).boxed()))
@@ -100,7 +102,7 @@ impl Transport {
         limit: Duration,
     ) -> io::Result<Response<Body>> {
         let mut input = input.take(length.unwrap_or(u64::MAX));
-        let Self::Pool(pool) = self else {
+        let Self::Hyper(connections) = self else {
             let mut whole = Vec::new();
             let read = input.read_to_end(&mut whole)?;
             if length.is_some_and(|length| (read as u64) < length) {
@@ -111,13 +113,14 @@ impl Transport {
             let head_limit = with_time_to_send(limit, read);
             return self.send(request.map(|_| whole.into()), head_limit, limit).await;
         };
-        let response = upload::send(pool, request.map(drop), &mut input, length, limit).await?;
+        let response =
+            upload::send(connections, request.map(drop), &mut input, length, limit).await?;
         Ok(Body::of(response, limit, self))
     }
 
     fn silence(&self) -> io::Error {
         match self {
-            Self::Pool(pool) => pool.silence(),
+            Self::Hyper(connections) => connections.silence(),
             Self::Own(_) => Silence { has_answered: false }.into(),
         }
     }

@@ -3,6 +3,7 @@
 
 use std::io;
 
+use headwater_connector::CertificateFault;
 use http::StatusCode;
 
 use crate::address::StreamAddress;
@@ -221,15 +222,13 @@ fn for_status(status: StatusCode) -> Option<&'static str> {
 
 /// The hint for a request that has got no response.
 pub(crate) fn for_no_response(error: &io::Error) -> String {
-    let message = error.to_string();
+    let certificate = CertificateFault::of(error);
     let hint = match error.kind() {
-        _ if message.contains("CaUsedAsEndEntity") => {
+        _ if certificate == Some(CertificateFault::MarkedAsCa) => {
             "the server uses a CA certificate as its own; create one that is not a CA, as \
              `openssl req -x509` does with -addext basicConstraints=critical,CA:FALSE"
         }
-        _ if message.contains("certificate") => {
-            "--ca or STREAM_CA sets the CA, or the certificate, to trust"
-        }
+        _ if certificate.is_some() => "--ca or STREAM_CA sets the CA, or the certificate, to trust",
         io::ErrorKind::BrokenPipe
         | io::ErrorKind::ConnectionReset
         | io::ErrorKind::UnexpectedEof => {

@@ -6,12 +6,10 @@ use std::time::Duration;
 use std::{io, thread};
 
 use bytes::Bytes;
-use headwater_connector::{Connector, Proxies, root_cause};
+use headwater_connector::{Cause, Client, ConnectionLimits, Connector, Proxies};
 use headwater_store_client::crypto_provider;
 use http::{HeaderValue, Method, Request, Response, StatusCode, header};
 use http_body_util::{BodyExt as _, Full, LengthLimitError, Limited};
-use hyper_util::client::legacy::Client;
-use hyper_util::rt::{TokioExecutor, TokioTimer};
 use tokio::runtime;
 use tokio::sync::oneshot;
 use tokio_rustls::rustls::pki_types::CertificateDer;
@@ -21,14 +19,14 @@ use url::Url;
 /// The usual value of [`Limits::redirects_max`].
 pub(crate) const REDIRECTS_MAX: usize = 10;
 
-/// The longest head of a response, in bytes.
-const HEAD_BYTES_MAX: usize = 64 * 1024;
+const CONNECTION_LIMITS: ConnectionLimits = ConnectionLimits {
+    idle_max: usize::MAX,
+    idle_timeout: Duration::from_secs(15),
+    head_bytes_max: Some(64 * 1024),
+};
 
 /// The time that the addresses of a host share, unless the request's own timeout is shorter.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(30);
-
-/// How long a connection is kept for a further request.
-const IDLE_TIMEOUT: Duration = Duration::from_secs(15);
 
 const USER_AGENT: &str = concat!("headwater/", env!("CARGO_PKG_VERSION"));
 
@@ -49,16 +47,10 @@ pub(crate) struct Limits {
 /// peer closes an idle one, and its caller may be inside another runtime.
 #[derive(Debug)]
 pub(crate) struct HttpClient {
-    pool: Pool,
+    client: Client<Full<Bytes>>,
+    limits: Limits,
     runtime: runtime::Handle,
     _keeps_thread: oneshot::Sender<()>,
-}
-
-#[derive(Debug, Clone)]
-struct Pool {
-    client: Client<Connector, Full<Bytes>>,
-    connector: Connector,
-    limits: Limits,
 }
 
 impl HttpClient {
@@ -72,61 +64,56 @@ impl HttpClient {
         let connect_timeout = limits.timeout.map_or(CONNECT_TIMEOUT, |it| it.min(CONNECT_TIMEOUT));
         let connector =
             Connector::new(Proxies::from_env(), connect_timeout, move || Ok(Arc::clone(&tls)));
-        let client = Client::builder(TokioExecutor::new())
-            .http1_max_buf_size(HEAD_BYTES_MAX)
-            .pool_idle_timeout(IDLE_TIMEOUT)
-            .pool_timer(TokioTimer::new())
-            .build(connector.clone());
+        let client = Client::new(connector, CONNECTION_LIMITS);
         let runtime = runtime::Builder::new_current_thread().enable_all().build()?;
         let (handle, (keeps_thread, dropped)) = (runtime.handle().clone(), oneshot::channel());
         thread::Builder::new().name("http_client".to_owned()).spawn(move || {
             let _closed = runtime.block_on(dropped);
         })?;
-        Ok(Self {
-            pool: Pool { client, connector, limits },
-            runtime: handle,
-            _keeps_thread: keeps_thread,
-        })
+        Ok(Self { client, limits, runtime: handle, _keeps_thread: keeps_thread })
     }
 
     /// Waits for the whole response. Each status is a success here.
     pub(crate) fn send(&self, request: Request<Bytes>) -> io::Result<Response<Bytes>> {
-        let (pool, (sender, receiver)) = (self.pool.clone(), mpsc::sync_channel(1));
+        let (client, limits) = (self.client.clone(), self.limits);
+        let (sender, receiver) = mpsc::sync_channel(1);
         self.runtime.spawn(async move {
-            let timeout = pool.limits.timeout.unwrap_or(Duration::MAX);
-            drop(sender.send(tokio::time::timeout(timeout, pool.exchange(request)).await));
+            let timeout = limits.timeout.unwrap_or(Duration::MAX);
+            let response = follow_redirects(&client, limits, request);
+            drop(sender.send(tokio::time::timeout(timeout, response).await));
         });
         let result = receiver.recv().map_err(io::Error::other)??;
         result.map_err(|error| {
             let is_long = error.is::<LengthLimitError>();
             let kind = if is_long { io::ErrorKind::FileTooLarge } else { io::ErrorKind::Other };
-            io::Error::new(kind, root_cause(&*error))
+            io::Error::new(kind, Cause::of(&*error))
         })
     }
 }
 
-impl Pool {
-    async fn exchange(&self, mut request: Request<Bytes>) -> Result<Response<Bytes>, BoxError> {
-        let Limits { redirects_max, response_bytes_max, .. } = self.limits;
-        for _ in 0..=redirects_max {
-            let mut sent = request.clone().map(Full::new);
-            let headers = sent.headers_mut();
-            headers.entry(header::USER_AGENT).or_insert(HeaderValue::from_static(USER_AGENT));
-            headers.entry(header::ACCEPT).or_insert(HeaderValue::from_static("*/*"));
-            self.connector.authorize(&mut sent);
-            let (head, body) = self.client.request(sent).await?.into_parts();
-            if redirects_max > 0
-                && head.status.is_redirection()
-                && let Some(location) = head.headers.get(header::LOCATION)
-            {
-                request = redirected(&request, head.status, location)?;
-                continue;
-            }
-            let body = Limited::new(body, response_bytes_max).collect().await?;
-            return Ok(Response::from_parts(head, body.to_bytes()));
+async fn follow_redirects(
+    client: &Client<Full<Bytes>>,
+    limits: Limits,
+    mut request: Request<Bytes>,
+) -> Result<Response<Bytes>, BoxError> {
+    let Limits { redirects_max, response_bytes_max, .. } = limits;
+    for _ in 0..=redirects_max {
+        let mut sent = request.clone().map(Full::new);
+        let headers = sent.headers_mut();
+        headers.entry(header::USER_AGENT).or_insert(HeaderValue::from_static(USER_AGENT));
+        headers.entry(header::ACCEPT).or_insert(HeaderValue::from_static("*/*"));
+        let (head, body) = client.send(sent).await?.into_parts();
+        if redirects_max > 0
+            && head.status.is_redirection()
+            && let Some(location) = head.headers.get(header::LOCATION)
+        {
+            request = redirected(&request, head.status, location)?;
+            continue;
         }
-        Err("too many redirects".into())
+        let body = Limited::new(body, response_bytes_max).collect().await?;
+        return Ok(Response::from_parts(head, body.to_bytes()));
     }
+    Err("too many redirects".into())
 }
 
 /// The request that follows a redirect. It may go to another host, so it has neither the headers

@@ -16,7 +16,7 @@ use tokio::sync::Mutex;
 
 use super::EXPIRY_MARGIN;
 use crate::backend::generic;
-use crate::connector::Pool;
+use crate::connector::Client;
 use crate::store::Result;
 use crate::transport::Transport;
 use crate::variables::Variables;
@@ -39,11 +39,11 @@ struct Token {
 }
 
 impl MetadataServer {
-    pub(super) fn new(variables: Variables<'_>, pool: &Pool) -> Result<Self> {
+    pub(super) fn new(variables: Variables<'_>, http: &Client) -> Result<Self> {
         let server = variables.host("GCE_METADATA_HOST")?;
         Ok(Self {
             url: [server.as_deref().unwrap_or(DEFAULT_SERVER), TOKEN_PATH].concat(),
-            transport: Transport::new(pool.without_proxy()).for_credentials(),
+            transport: Transport::new(http.without_proxies()).for_credentials(),
             cached: Mutex::default(),
         })
     }

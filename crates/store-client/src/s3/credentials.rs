@@ -14,7 +14,7 @@ use tokio::task::spawn_blocking;
 use super::partition;
 use super::profile::{Location, Profile};
 use crate::backend::generic;
-use crate::connector::Pool;
+use crate::connector::Client;
 use crate::failure::refused;
 use crate::store::Result;
 use crate::transport::Transport;
@@ -46,7 +46,7 @@ pub(super) fn provider(
     region: &str,
     variables: Variables<'_>,
     profile: Profile,
-    pool: &Pool,
+    http: &Client,
 ) -> Result<AwsCredentialProvider> {
     if let Some(keys) = keys(variables, KEYS)? {
         return Ok(Arc::new(StaticCredentialProvider::new(keys)));
@@ -63,14 +63,14 @@ pub(super) fn provider(
             (Key::StsEndpoint, variables.endpoint("AWS_ENDPOINT_URL")?),
             (Key::StsEndpoint, variables.endpoint("AWS_ENDPOINT_URL_STS")?),
         ]);
-        return library_provider(builder, settings, &Transport::new(pool.clone()));
+        return library_provider(builder, settings, &Transport::new(http.clone()));
     }
     if profile_keys(&profile)?.is_some() {
         return Ok(Arc::new(ProfileKeys(profile.location)));
     }
     profile.check_may_lack_keys()?;
     let transport =
-        Transport::new(pool.without_proxy()).with_authorization(container_token(variables)?);
+        Transport::new(http.without_proxies()).with_authorization(container_token(variables)?);
     library_provider(builder, local_role(variables)?, &transport)
 }
 

@@ -1,10 +1,10 @@
 //! The errors of connections.
 
 use std::error::Error;
+use std::fmt;
 use std::io::{self, ErrorKind};
-use std::{fmt, iter};
 
-use headwater_connector::{InvalidProxy, root_cause};
+use headwater_connector::{Cause, InvalidProxy, causes};
 
 use crate::error::HeadwaterError;
 
@@ -37,18 +37,16 @@ pub fn is_dead(error: &io::Error) -> bool {
 /// The root cause of an HTTP library's error. Its kind is `InvalidData` only after a failed TLS
 /// handshake, and `InvalidInput` for an unusable proxy.
 pub(super) fn to_io(error: &(dyn Error + 'static), is_connecting: bool) -> io::Error {
-    let causes = iter::successors(Some(error), |cause| (*cause).source());
-    let kind = match causes.filter_map(kind_of).last() {
+    let kind = match causes(error).filter_map(kind_of).last() {
         Some(ErrorKind::InvalidData | ErrorKind::InvalidInput) if !is_connecting => None,
         kind => kind,
     };
-    io::Error::new(kind.unwrap_or(ErrorKind::Other), root_cause(error))
+    io::Error::new(kind.unwrap_or(ErrorKind::Other), Cause::of(error))
 }
 
 fn kind_of(error: &(dyn Error + 'static)) -> Option<ErrorKind> {
     if let Some(error) = error.downcast_ref::<io::Error>() {
-        let inner = error.get_ref().and_then(|inner| kind_of(inner));
-        return Some(inner.unwrap_or(error.kind()));
+        return Some(error.kind());
     }
     if error.downcast_ref().is_some_and(hyper::Error::is_incomplete_message) {
         return Some(ErrorKind::UnexpectedEof);

@@ -16,7 +16,7 @@ use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
 use tokio::time::{Instant, sleep, timeout};
 
 use super::Chunks;
-use super::pool::Pool;
+use super::connections::Connections;
 
 const PIECE_BYTES: usize = 64 << 10;
 /// The most pieces that are read, and that the kernel has not accepted yet.
@@ -28,7 +28,7 @@ const MAX_BUFFERED_BYTES: usize = 8 << 20;
 
 /// Without a `length`, the body is sent in chunks.
 pub(super) async fn send(
-    pool: &Pool,
+    connections: &Connections,
     mut request: Request<()>,
     input: &mut dyn Read,
     length: Option<u64>,
@@ -57,7 +57,7 @@ pub(super) async fn send(
     let request = request.map(|()| Either::Right(StreamBody::new(frames.boxed())));
 
     let mut feeder = Feeder {
-        pool,
+        connections,
         input,
         limit,
         pieces,
@@ -66,7 +66,7 @@ pub(super) async fn send(
         stalled: Duration::ZERO,
     };
     let mut stage = Stage::Head { is_sent: head_is_sent, invitation };
-    let mut response = pin!(pool.send(request));
+    let mut response = pin!(connections.send(request));
     let response = loop {
         stage = tokio::select! {
             biased;
@@ -121,7 +121,7 @@ enum Stage {
 
 /// Passes the input on to the connection, as fast as that takes it.
 struct Feeder<'a> {
-    pool: &'a Pool,
+    connections: &'a Connections,
     input: &'a mut dyn Read,
     limit: Duration,
     pieces: mpsc::UnboundedSender<Next>,
@@ -149,7 +149,7 @@ impl Feeder<'_> {
                     self.place().await?.forget();
                 }
                 sleep(self.limit.saturating_add(self.drain_time())).await;
-                Err(self.pool.silence())
+                Err(self.connections.silence())
             }
         }
     }
@@ -179,7 +179,7 @@ impl Feeder<'_> {
     }
 
     async fn within_limit<T>(&self, wait: impl Future<Output = T>) -> io::Result<T> {
-        timeout(self.limit, wait).await.map_err(|_elapsed| self.pool.silence())
+        timeout(self.limit, wait).await.map_err(|_elapsed| self.connections.silence())
     }
 
     /// The time that the buffered end of the body may need, at the speed of its other bytes.

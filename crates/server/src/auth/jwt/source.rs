@@ -6,6 +6,7 @@ use std::time::{Duration, SystemTime};
 use std::{fmt, fs};
 
 use bytes::Bytes;
+use headwater_connector::CertificateFault;
 use http::Request;
 use jsonwebtoken::jwk::Jwk;
 use serde::Deserialize;
@@ -134,11 +135,10 @@ fn fetch(url: &str, ca: Option<&Path>) -> io::Result<Vec<u8>> {
 
 /// Says what to do about a failed fetch.
 fn explain(error: io::Error) -> io::Error {
-    // The TLS error is wrapped in different ways, so only its text identifies it.
-    let text = error.to_string();
-    if text.contains("UnknownIssuer") {
+    let certificate = CertificateFault::of(&error);
+    if certificate == Some(CertificateFault::UnknownIssuer) {
         io::Error::other("its certificate is of an unknown CA; name that CA with --jwt-ca")
-    } else if text.contains("CaUsedAsEndEntity") {
+    } else if certificate == Some(CertificateFault::MarkedAsCa) {
         io::Error::other(
             "its certificate is marked as a CA; issue one with basicConstraints=CA:FALSE, and \
              name it or its CA with --jwt-ca",
