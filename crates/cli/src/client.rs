@@ -56,7 +56,6 @@ pub(crate) struct Client {
     base: BaseUrl,
     /// See [`Client::into_source`].
     is_source: bool,
-    has_credential: bool,
     /// Set once the server has refused `/-/append` as an unknown path.
     lacks_multi_append: OnceLock<()>,
 }
@@ -78,7 +77,6 @@ impl Client {
             waits: Arc::new(Waits::new(args.timeout.0)),
             base,
             is_source: false,
-            has_credential: args.auth.is_some(),
             lacks_multi_append: OnceLock::new(),
         })
     }

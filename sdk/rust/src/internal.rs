@@ -9,7 +9,7 @@ pub use crate::message::push_frame;
 pub use crate::page::{PageLength, offset_number};
 pub use crate::pin::IncarnationPin;
 pub use crate::position::{PageEnd, Position};
-pub use crate::redirect::Redirect;
+pub use crate::redirect::Destination;
 use crate::redirect::Trust;
 use crate::retry::Kind;
 pub use crate::retry::{Backoff, Patience, Schedule};

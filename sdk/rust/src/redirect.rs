@@ -14,7 +14,7 @@ const MAX_HOPS: u8 = 10;
 pub(crate) const MAX_BODY_BYTES: usize = 16 << 10;
 
 /// The beginnings of the headers that are known to have no credential.
-const PROTOCOL_HEADERS: [&str; 10] = [
+const HARMLESS_HEADERS: [&str; 11] = [
     "accept",
     "cache-control",
     "content-",
@@ -25,6 +25,7 @@ const PROTOCOL_HEADERS: [&str; 10] = [
     "producer-",
     "range",
     "stream-",
+    "user-agent",
 ];
 
 /// Where the credential may go.
@@ -39,7 +40,7 @@ pub(crate) enum Trust {
 
 /// Where redirects have led a request. Its text omits user and query, which can be credentials.
 #[derive(Clone)]
-pub struct Redirect {
+pub(crate) struct Redirect {
     url: Url,
     hops: u8,
     keeps_credential: bool,
@@ -87,18 +88,17 @@ impl Redirect {
     }
 
     /// Whether the request still has the client's credential and headers.
-    pub fn keeps_credential(&self) -> bool {
+    pub(crate) fn keeps_credential(&self) -> bool {
         self.keeps_credential
     }
 
     /// The encoded path of the target.
-    pub fn path(&self) -> &str {
+    pub(crate) fn path(&self) -> &str {
         self.url.path()
     }
 
     pub(crate) fn keeps_header(&self, name: &HeaderName) -> bool {
-        self.keeps_credential
-            || PROTOCOL_HEADERS.iter().any(|known| name.as_str().starts_with(known))
+        self.keeps_credential || is_harmless(name.as_str())
     }
 
     /// The target, without the query parameters that `is_omitted` selects.
@@ -118,10 +118,34 @@ impl fmt::Display for Redirect {
     }
 }
 
-impl fmt::Debug for Redirect {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        fmt::Display::fmt(self, f)
+/// The end of a request's redirects. Its text is the note that a failure there gets.
+pub struct Destination {
+    pub(crate) redirect: Redirect,
+    /// Whether the client has a credential, which the request has lost on its way.
+    pub lacks_credential: bool,
+    pub(crate) is_write: bool,
+}
+
+impl Destination {
+    /// Whether a 404 with this error code is no proof that the target of a write is gone, so that a
+    /// delete must not count as done. It can come from another site, or from a server that conceals
+    /// its streams from a request without a credential.
+    pub fn doubts_not_found(&self, code: Option<&str>) -> bool {
+        self.is_write && (self.lacks_credential || code.is_none())
     }
+}
+
+impl fmt::Display for Destination {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let loss = if self.lacks_credential { " without the credential" } else { "" };
+        write!(f, "{}{loss}", self.redirect)
+    }
+}
+
+/// Whether a header is known to carry no credential.
+pub(crate) fn is_harmless(header: &str) -> bool {
+    let header = header.to_ascii_lowercase();
+    HARMLESS_HEADERS.iter().any(|known| header.starts_with(known))
 }
 
 pub(crate) fn is_redirect<B>(response: &Response<B>) -> bool {

@@ -21,7 +21,7 @@ use crate::lease::Lease;
 use crate::message::JSON;
 use crate::path::escape;
 use crate::pin::IncarnationPin;
-use crate::redirect::{self, Redirect};
+use crate::redirect::{self, Destination, Redirect};
 use crate::response::{self, incarnation, is_replaced};
 use crate::retry::{Attempt, Failure, Kind, Patience};
 use crate::session::{Session, Settings};
@@ -327,29 +327,33 @@ impl Request {
         Ok(Some(Self { redirect: Some(Box::new(next)), ..self.clone() }))
     }
 
-    pub(crate) fn redirect(&self) -> Option<&Redirect> {
+    fn redirect(&self) -> Option<&Redirect> {
         self.redirect.as_deref()
     }
 
+    /// Where redirects have led this request, which was sent with `token`.
+    pub(crate) fn destination(&self, token: &str) -> Option<Destination> {
+        let redirect = self.redirect()?.clone();
+        let headers = &self.session.settings.headers;
+        let has_credential =
+            !token.is_empty() || headers.iter().any(|(name, _)| !redirect::is_harmless(name));
+        let lacks_credential = has_credential && !redirect.keeps_credential();
+        Some(Destination { redirect, lacks_credential, is_write: !self.is_read() })
+    }
+
     fn name_redirect(&self, mut failure: Failure, token: &str) -> Failure {
-        let Some(redirect) = self.redirect() else { return failure };
-        let has_credential = !token.is_empty() || !self.session.settings.headers.is_empty();
-        if redirect.keeps_credential() || !has_credential {
-            failure.error.add_note(&redirect.to_string());
-            return failure;
-        }
-        // A server that conceals its streams answers 404. A delete would count that as done.
+        let Some(destination) = self.destination(token) else { return failure };
         if let HeadwaterError::Refused { status: 404, code, .. } = &mut failure.error
-            && !self.method.is_safe()
+            && destination.doubts_not_found(code.as_deref())
         {
             *code = None;
         }
         // A worker would take the refusal of its missing token for the end of its wake.
-        if failure.error.has_code(&["TOKEN_INVALID"]) {
+        if destination.lacks_credential && failure.error.has_code(&["TOKEN_INVALID"]) {
             let missing = HeadwaterError::unauthorized("the token of the wake is missing");
             failure.error = missing.caused_by(failure.error);
         }
-        failure.error.add_note(&format!("{redirect} without the credential"));
+        failure.error.add_note(&destination.to_string());
         failure
     }
 

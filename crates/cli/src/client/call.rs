@@ -3,7 +3,7 @@
 use std::fmt::Display;
 use std::io;
 
-use headwater_client::internal::{self, Exchange, Hop, RawError, Redirect, ResponseForm, Sent};
+use headwater_client::internal::{self, Destination, Exchange, Hop, RawError, ResponseForm, Sent};
 use headwater_client::{Fault, HeadwaterError, RawRequest};
 use http::{Method, StatusCode};
 use serde_json::Value;
@@ -29,7 +29,6 @@ pub(crate) struct Call<'a> {
     form: ResponseForm,
     /// The body of [`Self::send_json`], which the result must not contradict.
     json: Vec<u8>,
-    is_write: bool,
     /// The beginning of each message: "cannot …".
     what: String,
     subject: Subject,
@@ -40,14 +39,12 @@ impl<'a> Call<'a> {
     pub(super) fn new(client: &'a Client, method: Method, path: &str, what: &dyn Display) -> Self {
         let place = if client.is_source { " at the source" } else { "" };
         let what = printable(&format!("cannot {what}{place}"));
-        let is_write = !method.is_safe();
         let form = ResponseForm::of(&method, path);
         let request = client.server.raw(method, path);
         Self {
             client,
             form,
             json: Vec::new(),
-            is_write,
             request,
             what,
             subject: Subject::default(),
@@ -177,7 +174,7 @@ impl<'a> Call<'a> {
         &self,
         send: impl FnMut(Hop) -> Result<Sent, Failure>,
     ) -> Result<Response, Failure> {
-        let Exchange { result, redirect, has_missed_snapshot } =
+        let Exchange { result, destination, has_missed_snapshot } =
             internal::exchange(&self.request, self.form, &self.json, send);
         let response = result.map_err(|error| self.failure(error)).and_then(|received| {
             let response = Response::new(received, self.what.clone(), &self.subject)?;
@@ -187,8 +184,8 @@ impl<'a> Call<'a> {
             Ok(response)
         });
         response.map_err(|mut failure| {
-            if let Some(redirect) = &redirect {
-                failure = self.after_redirect(failure, redirect);
+            if let Some(destination) = &destination {
+                failure = after_redirect(failure, destination);
             }
             if self.client.is_source && !failure.is_conflict() {
                 let hint = "check the URL of the source; --source-auth and --source-ca apply to it";
@@ -196,22 +193,6 @@ impl<'a> Call<'a> {
             }
             if has_missed_snapshot { failure.stale() } else { failure }
         })
-    }
-
-    fn after_redirect(&self, failure: Failure, redirect: &Redirect) -> Failure {
-        let lacks_credential = self.client.has_credential && !redirect.keeps_credential();
-        let loss = if lacks_credential { " without the credential" } else { "" };
-        let failure = failure.note(format_args!("{redirect}{loss}"));
-        match failure.status() {
-            // Another site, or a server that conceals its streams. A delete would count as done.
-            Some(StatusCode::NOT_FOUND)
-                if self.is_write && (lacks_credential || failure.code().is_none()) =>
-            {
-                failure.exit(Exit::Failed).hint(hint::WRONG_URL)
-            }
-            Some(StatusCode::UNAUTHORIZED) if lacks_credential => failure.hint(hint::WRONG_URL),
-            _ => failure,
-        }
     }
 
     fn failure(&self, error: RawError<Failure>) -> Failure {
@@ -244,5 +225,18 @@ impl<'a> Call<'a> {
             }
             RawError::CutOff(error) => cut_off(what, &error),
         }
+    }
+}
+
+fn after_redirect(failure: Failure, destination: &Destination) -> Failure {
+    let failure = failure.note(format_args!("{destination}"));
+    match failure.status() {
+        Some(StatusCode::NOT_FOUND) if destination.doubts_not_found(failure.code()) => {
+            failure.exit(Exit::Failed).hint(hint::WRONG_URL)
+        }
+        Some(StatusCode::UNAUTHORIZED) if destination.lacks_credential => {
+            failure.hint(hint::WRONG_URL)
+        }
+        _ => failure,
     }
 }

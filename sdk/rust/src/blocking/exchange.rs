@@ -13,7 +13,7 @@ use tokio::time::Instant;
 use super::raw_body::RawBody;
 use crate::error::HeadwaterError;
 use crate::form::ResponseForm;
-use crate::redirect::Redirect;
+use crate::redirect::Destination;
 use crate::request::Request;
 use crate::runtime::{block_on, block_on_this_thread};
 use crate::session::Session;
@@ -61,7 +61,7 @@ pub enum RawError<E> {
     Caller(E),
     /// The connection has failed before the response began.
     NoResponse(io::Error),
-    /// It has failed in the body that a check needs.
+    /// The connection has failed in the body that a check needs.
     CutOff(io::Error),
     /// A success does not have the form of the server's.
     Foreign(HeadwaterError),
@@ -78,7 +78,7 @@ pub struct Exchange<E> {
     /// A response with any status.
     pub result: Result<Response<RawBody>, RawError<E>>,
     /// Where the result comes from, unless that is the client's URL.
-    pub redirect: Option<Redirect>,
+    pub destination: Option<Destination>,
     /// Whether the server has redirected to a snapshot that is gone.
     pub has_missed_snapshot: bool,
 }
@@ -99,15 +99,15 @@ impl<E> Exchange<E> {
     ) -> Self {
         let mut attempts = 0;
         loop {
-            let mut redirect = None;
-            let result = attempt(request, redirects, &mut redirect, &mut send);
+            let mut destination = None;
+            let result = attempt(request, redirects, &mut destination, &mut send);
             let is_missing = result.as_ref().is_ok_and(|it| it.status() == StatusCode::NOT_FOUND);
             let has_missed_snapshot = is_missing
                 && request.asks_for_snapshot()
-                && redirect.as_ref().is_some_and(|it| it.path().contains("/snapshot/"));
+                && destination.as_ref().is_some_and(|it| it.redirect.path().contains("/snapshot/"));
             attempts += 1;
             if !has_missed_snapshot || attempts == MAX_SNAPSHOT_ATTEMPTS {
-                return Self { result, redirect, has_missed_snapshot };
+                return Self { result, destination, has_missed_snapshot };
             }
         }
     }
@@ -134,7 +134,7 @@ impl<E> Exchange<E> {
 fn attempt<E>(
     request: &Request,
     redirects: Redirects,
-    redirect: &mut Option<Redirect>,
+    destination: &mut Option<Destination>,
     send: &mut impl FnMut(Hop) -> Result<Sent, E>,
 ) -> Result<Response<RawBody>, RawError<E>> {
     let (session, settings) = (&request.session, &request.session.settings);
@@ -150,7 +150,7 @@ fn attempt<E>(
         }
         Redirects::Returned => (Cow::Borrowed(request), transmit(request.build(&token)?)),
     };
-    *redirect = last.redirect().cloned();
+    *destination = last.destination(&token);
     let response = response?;
     if response.status() == StatusCode::UNAUTHORIZED {
         settings.credentials.forget(&token);
