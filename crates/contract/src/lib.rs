@@ -11,7 +11,6 @@
 mod access;
 mod buckets;
 mod common;
-mod json_text;
 mod monitoring;
 mod multi;
 mod problem;
@@ -24,7 +23,6 @@ mod subscriptions;
 pub use self::access::*;
 pub use self::buckets::*;
 pub use self::common::{Either, JsonObject, Page};
-pub use self::json_text::JsonText;
 pub use self::monitoring::*;
 pub use self::multi::*;
 pub use self::problem::*;

@@ -1,11 +1,11 @@
 //! A stream, its resources, and the listings of streams.
 
+use headwater_raw_json::RawJson;
 use schemars::{JsonSchema, Schema};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use crate::common::{Either, JsonObject, Page};
-use crate::json_text::JsonText;
 
 // A message or an array of messages, or a snapshot. `allOf` restricts nothing here. It makes
 // generators declare a type, by which their code tells a body of JSON from one of bytes.
@@ -59,7 +59,7 @@ pub struct StreamEntry {
     // Attributes stay as they were sent, also numbers of any length.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(with = "JsonObject")]
-    pub attrs: Option<JsonText>,
+    pub attrs: Option<RawJson<String>>,
 }
 
 #[derive(Serialize, JsonSchema)]

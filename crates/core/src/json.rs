@@ -19,14 +19,13 @@ use smallvec::SmallVec;
 
 use crate::ids::{Record, WallTime};
 pub(crate) use equal::has_members;
+pub use headwater_raw_json::RawJson;
 pub(crate) use merge::merge;
-pub use raw::RawJson;
 use scan::Scan;
 
 pub mod bounded;
 mod equal;
 mod merge;
-mod raw;
 mod scan;
 pub mod state_offsets;
 #[cfg(test)]

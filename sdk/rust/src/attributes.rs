@@ -3,30 +3,27 @@
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
+use headwater_raw_json::{RawJson, may_have_private_name};
 use serde::{Deserialize as _, Deserializer};
 use serde_json::Value;
 
-use crate::page::RawMessage;
-
-/// That of `serde_json`.
+/// The deepest nesting that `serde_json` parses.
 const MAX_DEPTH: usize = 128;
-/// `serde_json` takes an object with a member of such a name for another value.
-const RESERVED_NAMES: &str = "serde_json::private";
 
 /// Half a surrogate pair becomes U+FFFD. A number beyond `f64`, or a value that is nested too
 /// deeply, becomes null.
-pub(crate) fn to_value(RawMessage(json): RawMessage<'_>) -> Value {
-    let usual = (!json.contains(RESERVED_NAMES)).then(|| serde_json::from_str(json).ok());
+pub(crate) fn to_value(RawJson(json): RawJson<&str>) -> Value {
+    let usual = (!may_have_private_name(json)).then(|| serde_json::from_str(json).ok());
     usual.flatten().unwrap_or_else(|| convert_each_value(&without_half_pairs(json), MAX_DEPTH))
 }
 
-/// For a member of a listing's entry.
+/// Reads the attributes in an entry of a listing.
 pub(crate) fn deserialize<'de, D: Deserializer<'de>>(json: D) -> Result<Option<Value>, D::Error> {
-    Ok(Option::<RawMessage<'de>>::deserialize(json)?.map(to_value))
+    Ok(Option::<RawJson<&'de str>>::deserialize(json)?.map(to_value))
 }
 
 fn convert_each_value(json: &str, depth_left: usize) -> Value {
-    let inner = |RawMessage(json): RawMessage<'_>| convert_each_value(json, depth_left - 1);
+    let inner = |RawJson(json): RawJson<&str>| convert_each_value(json, depth_left - 1);
     let converted = match json.as_bytes().first() {
         Some(b'{' | b'[') if depth_left == 0 => return Value::Null,
         Some(b'{') => serde_json::from_str::<BTreeMap<String, _>>(json)

@@ -3,6 +3,7 @@
 use std::collections::HashSet;
 use std::{iter, mem};
 
+use headwater_raw_json::RawJson;
 use http::Method;
 use serde::de::IgnoredAny;
 use serde::{Deserialize, Deserializer};
@@ -13,7 +14,6 @@ use crate::bucket::{AsyncBucket, StreamEntry};
 use crate::cancellation::CancelOnDrop;
 use crate::error::{HeadwaterError, Result};
 use crate::items::Items;
-use crate::page::RawMessage;
 use crate::request::Request;
 use crate::response;
 use crate::retry::{Attempt, FIRST_DELAY, Failure};
@@ -41,7 +41,7 @@ pub struct Changes {
 struct FeedPage<'a> {
     /// An enum would buffer each entry, which not all attributes survive.
     #[serde(borrow)]
-    streams: Vec<RawMessage<'a>>,
+    streams: Vec<RawJson<&'a str>>,
     next: String,
     complete: bool,
 }
@@ -63,7 +63,7 @@ impl Changes {
     fn parse(json: &[u8], needs_attrs: bool) -> Result<Self> {
         let FeedPage { streams: entries, next, complete } = response::json(json)?;
         let (mut streams, mut deleted) = (Vec::new(), Vec::new());
-        for RawMessage(entry) in entries {
+        for RawJson(entry) in entries {
             let Change { stream_id, status, has_attrs } = response::json(entry.as_bytes())?;
             if status == "Deleted" {
                 deleted.push(stream_id);

@@ -5,12 +5,12 @@
 
 use std::collections::HashMap;
 
+use headwater_raw_json::RawJson;
 use http::header::{CONTENT_ENCODING, CONTENT_LENGTH, CONTENT_TYPE};
 use http::{HeaderMap, Method, Response, StatusCode};
 
 use crate::error::{HeadwaterError, Result};
 use crate::message::{FRAMES, JSON};
-use crate::page::RawMessage;
 use crate::response::{PROBLEM, broken_off, has_protocol_header, has_type, header};
 
 pub(crate) const MAY_BE_STORED: &str = "the write may have been stored";
@@ -48,7 +48,7 @@ enum Form {
     Any,
 }
 
-type Members<'a> = HashMap<String, RawMessage<'a>>;
+type Members<'a> = HashMap<String, RawJson<&'a str>>;
 
 impl ResponseForm {
     /// That of a read of a stream, whatever its path is.

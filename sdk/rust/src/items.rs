@@ -7,11 +7,11 @@ use std::task::{Context, Poll};
 
 use futures_util::stream::{self, BoxStream};
 use futures_util::{Stream, StreamExt, TryStreamExt as _};
+use headwater_raw_json::RawJson;
 use parking_lot::Mutex;
 use serde::de::DeserializeOwned;
 
 use crate::error::Result;
-use crate::page::RawMessage;
 use crate::request::Request;
 use crate::response;
 
@@ -56,7 +56,7 @@ impl<T: Send + 'static> Items<T> {
 
 /// The entries and the next cursor. A `Value` of the page would fail for one entry's attributes.
 fn parse_page<T: DeserializeOwned>(body: &[u8], member: &str) -> Result<(Vec<T>, Option<String>)> {
-    let members: HashMap<String, RawMessage<'_>> = response::json(body)?;
+    let members: HashMap<String, RawJson<&str>> = response::json(body)?;
     let text = |name| members.get(name).map_or("null", |json| json.0).as_bytes();
     Ok((response::json(text(member))?, response::json(text("next_cursor"))?))
 }

@@ -1,14 +1,13 @@
 //! The response to a read of one stream.
 
 mod length;
-mod raw_message;
 
+use headwater_raw_json::RawJson;
 use http::header::CONTENT_LENGTH;
 use http::{HeaderMap, Response};
 use serde::Deserialize;
 
 pub use self::length::{PageLength, offset_number};
-pub(crate) use self::raw_message::RawMessage;
 use crate::error::Result;
 use crate::message::{Message, split_frame};
 use crate::position::PageEnd;
@@ -78,7 +77,7 @@ pub struct Batch {
 struct Record<'a> {
     time_ms: Option<u64>,
     #[serde(borrow)]
-    value: RawMessage<'a>,
+    value: RawJson<&'a str>,
 }
 
 impl Batch {

@@ -6,8 +6,8 @@ use std::fmt;
 use bytes::Bytes;
 use serde::de::{Deserialize, Deserializer, MapAccess, Visitor};
 
+use super::RawJson;
 use super::equal::equal;
-use super::raw::RawJson;
 
 /// The text of each name and value, in the order of the object.
 struct Members<'a>(Vec<(&'a str, &'a str)>);

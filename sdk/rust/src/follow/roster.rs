@@ -5,13 +5,14 @@ use std::sync::Arc;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use headwater_raw_json::RawJson;
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
 
 use super::inbox::{Inbox, News};
 use crate::error::{HeadwaterError, Result};
 use crate::message::Message;
-use crate::page::{Batch, RawMessage};
+use crate::page::Batch;
 use crate::response;
 
 pub(crate) const MAX_STREAMS: usize = 1000;
@@ -61,7 +62,7 @@ struct RawEntry<'a> {
     stream: String,
     status: u16,
     #[serde(borrow)]
-    messages: Vec<RawMessage<'a>>,
+    messages: Vec<RawJson<&'a str>>,
     #[serde(default)]
     times: Vec<Option<u64>>,
     record_next: Option<u64>,
@@ -91,7 +92,7 @@ impl Entry {
         let Some(offset) = raw.next_offset.filter(|_| status == 200) else {
             return Ok(Self { stream, batch: None });
         };
-        let decode = |&RawMessage(text): &RawMessage<'_>| {
+        let decode = |&RawJson(text): &RawJson<&str>| {
             if raw.encoding.is_none() {
                 return Ok(text.into());
             }

@@ -2,13 +2,13 @@
 
 use std::collections::HashMap;
 
+use headwater_raw_json::RawJson;
 use serde::Serialize;
 use serde_json::Value;
 
 use super::grant::Grant;
 use crate::error::HeadwaterError;
 use crate::message::Message;
-use crate::page::RawMessage;
 
 /// A longer message grants nothing.
 const MAX_LIST_BYTES: usize = 256 << 10;
@@ -105,7 +105,7 @@ fn message_of(scopes: &[String], further_members: &str) -> String {
 /// The text that follows the member `scopes`, with its comma.
 fn further_members(members: &impl Serialize) -> serde_json::Result<String> {
     let text = serde_json::to_string(members)?;
-    let names: Option<HashMap<String, RawMessage<'_>>> = serde_json::from_str(&text)?;
+    let names: Option<HashMap<String, RawJson<&str>>> = serde_json::from_str(&text)?;
     let names = names.unwrap_or_default();
     if names.contains_key("scopes") {
         return Err(serde::ser::Error::custom("one of them is called `scopes`"));
@@ -127,8 +127,8 @@ fn count_fitting(scopes: &[String]) -> usize {
 
 /// What a stored message grants. Any program can have written it.
 pub(super) fn grants_in(message: &Message, bucket: &str) -> Vec<Grant> {
-    let entries = || -> Option<Vec<RawMessage<'_>>> {
-        let members: HashMap<String, RawMessage<'_>> = message.parse().ok()?;
+    let entries = || -> Option<Vec<RawJson<&str>>> {
+        let members: HashMap<String, RawJson<&str>> = message.parse().ok()?;
         serde_json::from_str(members.get("scopes")?.0).ok()
     };
     let entries = entries().filter(|_| message.0.len() <= MAX_LIST_BYTES).unwrap_or_default();

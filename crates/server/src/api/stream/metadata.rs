@@ -1,8 +1,9 @@
 //! The metadata of a stream as clients get them: headers of HEAD and reads, and an entry of a
 //! listing.
 
-use headwater_contract::{JsonText, StreamEntry, StreamStatus};
+use headwater_contract::{StreamEntry, StreamStatus};
 use headwater_core::ids::SubscriptionName;
+use headwater_core::json::RawJson;
 use headwater_core::state::{ClockStep, Life, wall_at};
 use headwater_core::stream::read::StreamMetadata;
 use headwater_core::values::WaitsFor;
@@ -102,9 +103,9 @@ pub(crate) fn entry(
 }
 
 /// The member `attrs` of an entry. The attributes were checked when they were set.
-pub(crate) fn attributes(metadata: &StreamMetadata) -> JsonText {
+pub(crate) fn attributes(metadata: &StreamMetadata) -> RawJson<String> {
     let stored = metadata.attributes.as_deref().unwrap_or(b"{}");
-    JsonText(String::from_utf8_lossy(stored).into_owned())
+    RawJson(String::from_utf8_lossy(stored).into_owned())
 }
 
 fn wait_text(

@@ -1,17 +1,21 @@
-//! Takes the text of a value from a document that `serde_json` parses.
+//! The exact text of a value within a document that `serde_json` parses or writes.
 //!
 //! `serde_json`'s own type for this, `RawValue`, refuses valid JSON since version 1.0.158: any
-//! value with an object whose first member is named [`RAW_VALUE`]. Users choose the names in JSON.
+//! value with an object whose first member has a certain private name. Users choose the names in JSON.
+//! No public part of `serde_json` accepts such a value, so this crate alone knows the private name.
+//!
+//! The server and the Rust package share this crate. It is internal: each version may change it.
 
 use std::fmt;
 use std::marker::PhantomData;
 
 use serde::de::value::BorrowedStrDeserializer;
 use serde::de::{Deserialize, Deserializer, Error, IgnoredAny, MapAccess, Unexpected, Visitor};
+use serde::ser::{Serialize, SerializeStruct as _, Serializer};
 use serde_json::value::RawValue;
 
 /// For a newtype with this name, `serde_json` checks the syntax of the next value, and passes its
-/// text as the only member of a map.
+/// text as the only member of a map. It writes the only field of such a struct without quotes.
 const RAW_VALUE: &str = "$serde_json::private::RawValue";
 
 /// The exact text of one JSON value, without the white space around it. `T` is `&str`, or `String`
@@ -23,6 +27,21 @@ impl<'de, T: Deserialize<'de>> Deserialize<'de> for RawJson<T> {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         deserializer.deserialize_newtype_struct(RAW_VALUE, TextVisitor(PhantomData)).map(Self)
     }
+}
+
+/// Writes the text unchecked, so it has to be valid JSON.
+impl<T: AsRef<str>> Serialize for RawJson<T> {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        let mut raw = serializer.serialize_struct(RAW_VALUE, 1)?;
+        raw.serialize_field(RAW_VALUE, self.0.as_ref())?;
+        raw.end()
+    }
+}
+
+/// Whether `json` may have a member with a private name of `serde_json`, whose `Value` takes the
+/// object around such a member for another value.
+pub fn may_have_private_name(json: &str) -> bool {
+    json.contains("serde_json::private")
 }
 
 struct TextVisitor<T>(PhantomData<T>);
@@ -75,6 +94,7 @@ mod tests {
             let array = format!("[ {first}\n,\t{second} ]");
             let borrowed: [RawJson<&str>; 2] = serde_json::from_str(&array)?;
             prop_assert_eq!(borrowed, [RawJson(first.as_str()), RawJson(second.as_str())]);
+            prop_assert_eq!(serde_json::to_string(&borrowed)?, format!("[{first},{second}]"));
             let owned: [RawJson<String>; 2] = serde_json::from_reader(array.as_bytes())?;
             prop_assert_eq!(owned, [RawJson(first), RawJson(second)]);
         }
