@@ -246,6 +246,7 @@ fn of_stream(method: &str, resource: &[&str]) -> Form {
         ("POST", []) => Form::Append,
         ("GET", [] | ["bootstrap" | "snapshot", ..]) => Form::Content,
         ("PUT", [] | ["attrs" | "snapshot" | "retention" | "retention-rule" | "restore", ..])
+        | ("PATCH", ["attrs"])
         | ("POST", ["restore"])
         | ("DELETE", _) => Form::Receipt,
         ("POST", ["append-batch"]) => Form::Batch,

@@ -399,7 +399,9 @@ impl Request {
                 headers.insert(name, value.map_err(HeadwaterError::bad_argument)?);
             }
         }
-        if !self.body.is_empty() || matches!(self.method, Method::POST | Method::PUT) {
+        if !self.body.is_empty()
+            || matches!(self.method, Method::POST | Method::PUT | Method::PATCH)
+        {
             headers.insert(CONTENT_LENGTH, self.body.len().into());
         }
         let token = if self.redirect().is_none_or(Redirect::keeps_credential) { token } else { "" };

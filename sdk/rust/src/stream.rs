@@ -165,6 +165,19 @@ impl AsyncStream {
         request.send_and(|it| response::json(it.body()).map(attributes::to_value)).await
     }
 
+    /// Changes some attributes, and keeps the others. Each member of the JSON object `changes`
+    /// replaces the attribute of its name as a whole, and null removes it.
+    ///
+    /// ```no_run
+    /// # use headwater_client::*;
+    /// # async fn run(stream: AsyncStream) -> Result<(), BoxError> {
+    /// stream.merge_attrs(&serde_json::json!({ "title": "Plans", "draft": null })).await?;
+    /// # Ok(()) }
+    /// ```
+    pub async fn merge_attrs(&self, changes: &Value) -> Result<()> {
+        self.resource(Method::PATCH, "attrs").json_body(changes).send().await.map(drop)
+    }
+
     /// Replaces all attributes by a JSON object.
     pub async fn set_attrs(&self, attrs: &Value) -> Result<()> {
         self.resource(Method::PUT, "attrs").json_body(attrs).send().await.map(drop)

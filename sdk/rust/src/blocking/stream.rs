@@ -104,6 +104,11 @@ impl Stream {
         self.runner.run(self.inner.attrs())
     }
 
+    /// Changes some attributes, and keeps the others: see [`AsyncStream::merge_attrs`].
+    pub fn merge_attrs(&self, changes: &Value) -> Result<()> {
+        self.runner.run(self.inner.merge_attrs(changes))
+    }
+
     /// Replaces all attributes by a JSON object.
     pub fn set_attrs(&self, attrs: &Value) -> Result<()> {
         self.runner.run(self.inner.set_attrs(attrs))

@@ -45,6 +45,16 @@ fn a_stream_of_each_surface_has_attributes_and_forks() -> Result<()> {
 }
 
 #[test]
+fn a_merge_keeps_the_attributes_that_it_does_not_name() -> Result<()> {
+    on_each_surface(|_, stream| {
+        stream.set_attrs(&json!({ "kept": 1, "removed": 2, "replaced": { "a": 3 } }))?;
+        stream.merge_attrs(&json!({ "removed": null, "replaced": { "b": 4 } }))?;
+        assert_eq!(stream.attrs()?, json!({ "kept": 1, "replaced": { "b": 4 } }));
+        Ok(())
+    })
+}
+
+#[test]
 fn a_key_has_its_end_and_debug_output_hides_its_token() -> Result<()> {
     let server = Server::new();
     let client = server.client();

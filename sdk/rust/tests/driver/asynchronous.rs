@@ -147,6 +147,7 @@ pub(crate) async fn run(client: &AsyncHeadwater, call: &Call) -> Result<Value> {
         }
         "fork" => stream()?.fork(&call.to, call.offset.as_deref()).await.map(drop)?.into(),
         "attrs" => stream()?.attrs().await?,
+        "merge_attrs" => stream()?.merge_attrs(&json!(call.attrs)).await?.into(),
         "set_attrs" => stream()?.set_attrs(&json!(call.attrs)).await?.into(),
         "answer" => {
             let silence = stream::pending().take(call.silent.into());

@@ -117,6 +117,7 @@ pub(crate) fn run(client: &Headwater, call: &Call, cancellation: &Cancellation) 
         }
         "fork" => stream()?.fork(&call.to, call.offset.as_deref()).map(drop)?.into(),
         "attrs" => stream()?.attrs()?,
+        "merge_attrs" => stream()?.merge_attrs(&json!(call.attrs))?.into(),
         "set_attrs" => stream()?.set_attrs(&json!(call.attrs))?.into(),
         "answer" => {
             let (is_silent, pause) = (call.silent, call.pause());
