@@ -99,7 +99,7 @@ impl AsyncStream {
     /// Like [`AsyncStream::bootstrap`], with options.
     pub async fn bootstrap_with(&self, options: ReadOptions) -> Result<AsyncBootstrap> {
         let bootstrap = self.fetch_bootstrap(OnCut::ReadOn, self.session.patience()).await?;
-        check_gap(bootstrap.gap.as_ref(), options.skip_gaps)?;
+        check_gap(bootstrap.gap.as_ref(), options.skip_gaps).map_err(|it| it.about(&self.path))?;
         Ok(bootstrap)
     }
 

@@ -56,6 +56,9 @@ pub enum HeadwaterError {
         /// The refusal that has led to this one, which `source()` returns.
         #[doc(hidden)]
         source: Option<Box<HeadwaterError>>,
+        /// The stream that it is about, which `Display` names.
+        #[doc(hidden)]
+        stream: Option<Box<str>>,
     },
     /// No complete response arrived. A write may have been applied.
     Network(String),
@@ -147,7 +150,7 @@ impl HeadwaterError {
 
     pub(crate) fn refused(status: u16, code: &str, detail: String) -> Self {
         let code = Some(code.to_owned());
-        Self::Refused { status, code, detail, retry_after: None, source: None }
+        Self::Refused { status, code, detail, retry_after: None, source: None, stream: None }
     }
 
     pub(crate) fn bad_argument(cause: impl fmt::Display) -> Self {
@@ -163,9 +166,19 @@ impl HeadwaterError {
         Self::Invalid(format!("{CONNECTION_LABEL}{cause}"))
     }
 
-    /// For a response without a member that a request has asked for.
+    /// The error for a response that lacks a member, without which a result would be wrong.
     pub(crate) fn outdated_server(missing: &str) -> Self {
         Self::bad_connection(format!("the server sends no {missing}: upgrade it to 0.13 or later"))
+    }
+
+    /// Names the stream of a refusal. An outage is not about one stream, so its error names none.
+    pub(crate) fn about(mut self, name: impl fmt::Display) -> Self {
+        if !self.is_retryable()
+            && let Self::Refused { stream, .. } = &mut self
+        {
+            stream.get_or_insert_with(|| name.to_string().into());
+        }
+        self
     }
 
     /// Sets the source of a refusal.
@@ -203,8 +216,13 @@ impl fmt::Display for HeadwaterError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Conflict => f.write_str("the stream does not end at the expected offset"),
-            Self::Refused { code: Some(code), detail, .. } => write!(f, "{code}: {detail}"),
-            Self::Refused { detail, .. } => f.write_str(detail),
+            Self::Refused { code, detail, stream, .. } => {
+                if let Some(code) = code {
+                    write!(f, "{code}: ")?;
+                }
+                f.write_str(detail)?;
+                stream.as_ref().map_or(Ok(()), |stream| write!(f, " (stream {stream})"))
+            }
             Self::Invalid(text) => {
                 let mut labels = [ARGUMENT_LABEL, CONNECTION_LABEL].into_iter();
                 f.write_str(labels.find_map(|label| text.strip_prefix(label)).unwrap_or(text))

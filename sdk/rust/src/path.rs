@@ -1,5 +1,7 @@
 //! Names in URLs.
 
+use std::fmt;
+
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 
 use crate::error::{HeadwaterError, Result};
@@ -56,4 +58,15 @@ impl StreamPath {
         let encoded = segments.iter().fold(String::new(), |path, part| path + "/" + &escape(part));
         Ok(Self { encoded, scope, name })
     }
+}
+
+impl fmt::Display for StreamPath {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&full_name(&self.scope, &self.name))
+    }
+}
+
+/// How errors name a stream: `BUCKET/NAME`, or `/PATH` on the base surface.
+pub(crate) fn full_name(scope: &str, name: &str) -> String {
+    format!("{}/{name}", scope.trim_start_matches('/'))
 }

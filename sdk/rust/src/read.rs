@@ -288,7 +288,8 @@ impl Reader {
         self.membership = None;
         let mut bootstrap =
             Box::pin(self.stream.fetch_bootstrap(OnCut::Fail, self.patience)).await?;
-        bootstrap.snapshot_batch(self.offset(), self.start.skips_gaps)
+        let batch = bootstrap.snapshot_batch(self.offset(), self.start.skips_gaps);
+        batch.map_err(|error| error.about(&self.stream.path))
     }
 
     async fn messages(&mut self) -> Result<Batch> {

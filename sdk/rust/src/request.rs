@@ -19,7 +19,7 @@ use crate::error::{HeadwaterError, Result};
 use crate::form::ResponseForm;
 use crate::lease::Lease;
 use crate::message::JSON;
-use crate::path::escape;
+use crate::path::{StreamPath, escape};
 use crate::pin::IncarnationPin;
 use crate::redirect::{self, Destination, Redirect};
 use crate::response::{self, incarnation, is_replaced};
@@ -35,12 +35,14 @@ const MAX_LONG_POLL_SECONDS: u64 = 30;
 pub(crate) struct Request {
     pub(crate) session: Session,
     method: Method,
-    /// With the query.
+    /// The path and the query.
     path: String,
     /// The cursor of a listing.
     after: Option<String>,
     headers: Vec<(Cow<'static, str>, String)>,
     body: Bytes,
+    /// The stream that a refusal names.
+    stream: Option<Arc<StreamPath>>,
     pin: Option<IncarnationPin>,
     lease: Option<Lease>,
     patience: Patience,
@@ -60,6 +62,7 @@ impl Session {
             method,
             headers: Vec::new(),
             body: Bytes::new(),
+            stream: None,
             pin: None,
             lease: None,
             token: None,
@@ -106,6 +109,10 @@ impl Request {
 
     pub(crate) fn json_body(self, value: &Value) -> Self {
         self.body(JSON, value.to_string())
+    }
+
+    pub(crate) fn about(self, stream: &Arc<StreamPath>) -> Self {
+        Self { stream: Some(stream.clone()), ..self }
     }
 
     pub(crate) fn pinned(self, pin: Option<&IncarnationPin>) -> Self {
@@ -237,7 +244,7 @@ impl Request {
             Ok(response) => last.accept(response, token).await,
             Err(error) => Err(error.into()),
         };
-        accepted.map_err(|failure| last.name_redirect(failure, token))
+        accepted.map_err(|failure| self.name_stream(last.name_redirect(failure, token)))
     }
 
     /// Calls `transmit` for the client's URL, and for the target of each redirect. Returns the last
@@ -341,6 +348,11 @@ impl Request {
         Some(Destination { redirect, lacks_credential, is_write: !self.is_read() })
     }
 
+    fn name_stream(&self, failure: Failure) -> Failure {
+        let Some(stream) = &self.stream else { return failure };
+        Failure { error: failure.error.about(stream), ..failure }
+    }
+
     fn name_redirect(&self, mut failure: Failure, token: &str) -> Failure {
         let Some(destination) = self.destination(token) else { return failure };
         if let HeadwaterError::Refused { status: 404, code, .. } = &mut failure.error
@@ -427,7 +439,8 @@ impl Request {
 
     async fn refusal(&self, response: Response<Body>, token: &Arc<str>) -> Failure {
         let status = response.status();
-        let mut failure = Failure::from(response::error(response, &self.method).await);
+        let scope = self.path.strip_prefix("/-/append");
+        let mut failure = Failure::from(response::error(response, &self.method, scope).await);
         let Self { session, .. } = self;
         // No response to HEAD has an error code.
         let is_missing = status == StatusCode::NOT_FOUND && self.method != Method::HEAD;

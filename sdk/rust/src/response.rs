@@ -8,6 +8,7 @@ use serde::Deserialize;
 
 use crate::error::{CONFLICT_CODE, HeadwaterError, Result};
 use crate::message::is_type;
+use crate::path::full_name;
 use crate::transport::Body;
 
 pub(crate) const PROBLEM: &str = "application/problem+json";
@@ -36,16 +37,23 @@ pub(crate) fn json<'a, T: Deserialize<'a>>(body: &'a [u8]) -> Result<T> {
 struct Problem {
     code: Option<String>,
     detail: Option<String>,
+    /// The name of the stream for which an atomic request is refused.
+    stream: Option<String>,
 }
 
-/// The error that a response without success stands for.
-pub(crate) async fn error(response: Response<Body>, method: &Method) -> HeadwaterError {
+/// The error that a response without success stands for. `scope` is the place of the streams
+/// of a request that appends to several.
+pub(crate) async fn error(
+    response: Response<Body>,
+    method: &Method,
+    scope: Option<&str>,
+) -> HeadwaterError {
     let (head, mut body) = response.into_parts();
     let has_body = method != Method::HEAD;
     if is_replaced(method, head.status) {
         return HeadwaterError::replaced();
     }
-    let Problem { code, detail } = match body.collect_up_to(MAX_ERROR_BYTES).await {
+    let Problem { code, detail, stream } = match body.collect_up_to(MAX_ERROR_BYTES).await {
         Err(error) => return error,
         Ok(body) => match json(&body) {
             Err(HeadwaterError::Network(_)) if has_body && has_type(&head.headers, PROBLEM) => {
@@ -55,7 +63,11 @@ pub(crate) async fn error(response: Response<Body>, method: &Method) -> Headwate
         },
     };
     let detail = detail.unwrap_or_else(|| head.status.to_string());
-    refusal(head.status.as_u16(), code, detail, retry_after(&head.headers))
+    let error = refusal(head.status.as_u16(), code, detail, retry_after(&head.headers));
+    match scope.zip(stream) {
+        Some((scope, name)) => error.about(full_name(scope, &name)),
+        None => error,
+    }
 }
 
 /// A response to `HEAD` has no body to say that the stream was replaced.
@@ -72,7 +84,7 @@ pub(crate) fn refusal(
     if code.as_deref() == Some(CONFLICT_CODE) {
         return HeadwaterError::Conflict;
     }
-    HeadwaterError::Refused { status, code, detail, retry_after, source: None }
+    HeadwaterError::Refused { status, code, detail, retry_after, source: None, stream: None }
 }
 
 pub(crate) fn retry_after(headers: &HeaderMap) -> Option<Duration> {

@@ -227,7 +227,12 @@ impl AsyncStream {
     /// A signed URL that reads this stream until it expires.
     pub async fn link(&self, expires_in: Duration) -> Result<Link> {
         let body = json!({ "path": self.path.encoded, "expires_in_seconds": expires_in.as_secs() });
-        self.session.request(Method::POST, "/-/links").json_body(&body).json().await
+        self.session
+            .request(Method::POST, "/-/links")
+            .about(&self.path)
+            .json_body(&body)
+            .json()
+            .await
     }
 
     /// Deletes the stream, if it exists.
@@ -272,7 +277,8 @@ impl AsyncStream {
     }
 
     fn request_to(&self, method: Method, path: &str) -> Request {
-        self.session.request(method, path).pinned(self.pin.as_ref()).leased(self.lease.as_ref())
+        let request = self.session.request(method, path).about(&self.path);
+        request.pinned(self.pin.as_ref()).leased(self.lease.as_ref())
     }
 }
 

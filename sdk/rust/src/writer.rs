@@ -295,7 +295,8 @@ impl Shared {
             (None, _) => None,
         };
         if let Some(next_seq) = next_seq {
-            duplicate::check_is_own(&appended, end.as_deref(), known_end, next_seq)?;
+            duplicate::check_is_own(&appended, end.as_deref(), known_end, next_seq)
+                .map_err(|error| error.about(&stream.path))?;
         }
         Ok(end)
     }

@@ -79,7 +79,8 @@ impl OwnRead {
     /// A batch with the snapshot or the gap.
     async fn snapshot(&mut self) -> Result<BucketBatch> {
         let mut bootstrap = self.open_bootstrap().await?;
-        let batch = bootstrap.snapshot_batch(&self.unread.offset, self.history.skip_gaps)?;
+        let batch = bootstrap.snapshot_batch(&self.unread.offset, self.history.skip_gaps);
+        let batch = batch.map_err(|error| error.about(&self.stream.path))?;
         self.bootstrap = Some(bootstrap);
         Ok(self.unread.advance(batch))
     }

@@ -143,7 +143,9 @@ impl<S: VersionedState> Folded<S> {
         // A cut begins a new bootstrap, since a newer snapshot may have replaced the rest.
         let mut bootstrap = self.stream.open_bootstrap(OnCut::Fail).await?;
         if let Some(gap) = &bootstrap.gap {
-            return Err(HeadwaterError::history_lost(&gap.to_offset).into());
+            return Err(HeadwaterError::history_lost(&gap.to_offset)
+                .about(&self.stream.path)
+                .into());
         }
         self.is_intact = false;
         self.is_superseded = false;
@@ -155,7 +157,7 @@ impl<S: VersionedState> Folded<S> {
         self.state = match bootstrap.snapshot.map(|body| restore(&self.snapshot, &body, history)) {
             None => Arc::default(),
             Some(Err(error)) if error.code() == Some(TRIMMED_CODE) => {
-                return Ok(Bootstrapped::Declined(error));
+                return Ok(Bootstrapped::Declined(error.about(&self.stream.path)));
             }
             Some(restored) => restored?,
         };

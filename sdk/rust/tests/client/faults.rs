@@ -17,6 +17,22 @@ fn judged<T>(result: Result<T>) -> (Option<Fault>, bool) {
 }
 
 #[test]
+fn a_refusal_names_its_stream_once() -> Result<()> {
+    let server = Server::new();
+    let names = [("demo/a ü", "demo/a ü"), ("ds/demo/b", "demo/b"), ("v1/stream/c/d", "/c/d")];
+    for (path, name) in names {
+        let stream = server.client().stream(path)?;
+        for result in [stream.head().map(drop), stream.attrs().map(drop), stream.close().map(drop)]
+        {
+            let text = result.unwrap_err().to_string();
+            assert!(text.ends_with(&format!(" (stream {name})")), "{text}");
+            assert_eq!(text.matches("(stream ").count(), 1, "{text}");
+        }
+    }
+    Ok(())
+}
+
+#[test]
 fn arguments_data_and_connections_are_told_apart() -> Result<()> {
     let mut server = Server::new();
     let stream = create(&server)?;

@@ -6,6 +6,7 @@ mod blocking;
 mod bucket;
 mod caller;
 mod callers;
+mod durations;
 mod failures;
 mod faults;
 mod incarnation;

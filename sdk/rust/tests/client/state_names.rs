@@ -63,7 +63,7 @@ fn a_snapshot_with_another_name_is_neither_used_nor_replaced() -> Result<()> {
     stream.retain(&offset)?;
     let error = stream.state::<Count>().load().unwrap_err();
     assert_eq!(error.code(), Some("OFFSET_TRIMMED"));
-    assert!(error.to_string().ends_with(r#""balance", not to "Count ü""#), "{error}");
+    assert!(error.to_string().contains(r#""balance", not to "Count ü""#), "{error}");
     Ok(())
 }
 
