@@ -44,7 +44,7 @@ impl Runner {
         runtime::block_on(self.until_cancelled(operation))?
     }
 
-    /// For an operation that calls functions of the application.
+    /// Runs an operation that calls functions of the application.
     fn run_on_this_thread<T, E: From<HeadwaterError>>(
         &self,
         operation: impl Future<Output = Result<T, E>>,

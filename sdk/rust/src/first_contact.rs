@@ -63,7 +63,7 @@ impl FirstContact {
                     self.warn(reason);
                 }
             }
-            // It is not retried, so the caller gets it at once.
+            // This error is not retried, so the caller gets it at once.
             HeadwaterError::Invalid(_) => {}
             _ => return error,
         }

@@ -51,9 +51,9 @@ enum Form {
 type Members<'a> = HashMap<String, RawJson<&'a str>>;
 
 impl ResponseForm {
-    /// That of a read of a stream, whatever its path is.
+    /// The form for a read of a stream, whatever its path is.
     pub const CONTENT: Self = Self { form: Form::Content, is_write: false };
-    /// That of a read of an unknown route: anything but a web page.
+    /// The form for a read of an unknown route: anything but a web page.
     pub const UNKNOWN: Self = Self { form: Form::NotHtml, is_write: false };
 
     /// The form for a request to `path`, which is relative to the client's URL.

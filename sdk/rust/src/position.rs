@@ -28,7 +28,7 @@ pub struct PageEnd {
     pub is_up_to_date: bool,
     /// Whether no more messages will come.
     pub is_closed: bool,
-    /// For the next long-poll.
+    /// The cursor that the next long-poll sends.
     pub cursor: Option<String>,
 }
 
@@ -88,7 +88,7 @@ impl From<PageEnd> for Position {
 }
 
 impl PageEnd {
-    /// That of a page with these headers, which ends at `offset`.
+    /// The end of a page that has these headers, and whose next offset is `offset`.
     pub fn new(offset: String, headers: &HeaderMap) -> Self {
         let flag =
             |name| headers.get(name).is_some_and(|it| it.as_bytes().eq_ignore_ascii_case(b"true"));

@@ -35,10 +35,10 @@ impl Producer {
 ///
 /// Each use has two new epochs. That needs no state for idle streams, and leaves no gap.
 #[derive(Default)]
-pub(crate) struct ProducerPool(Mutex<Pool>);
+pub(crate) struct ProducerPool(Mutex<Producers>);
 
 #[derive(Default)]
-struct Pool {
+struct Producers {
     random: Option<u128>,
     epoch: u64,
     /// The streams with an append in flight, by scope and name.

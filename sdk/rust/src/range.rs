@@ -24,7 +24,7 @@ pub(crate) enum RangeStart {
 }
 
 pub(crate) struct RangeReader {
-    /// It has to be pinned to one incarnation.
+    /// The stream has to be pinned to one incarnation.
     pub(crate) stream: AsyncStream,
     pub(crate) skips_gaps: bool,
     pub(crate) has_times: bool,

@@ -253,10 +253,10 @@ fn refuse(reason: &str) -> Items<Batch> {
 
 struct Reader {
     stream: AsyncStream,
-    /// That of the next batch.
+    /// Where the next batch begins.
     start: Start,
     patience: Patience,
-    /// That of the next message in a JSON stream, once a page has shown it.
+    /// The number of the next message in a JSON stream, once a page has shown it.
     next_record: Option<u64>,
     membership: Option<Membership>,
     quiet_time: Duration,

@@ -10,7 +10,7 @@ use tokio::time::timeout;
 
 use crate::error::{HeadwaterError, Result};
 
-/// For each bucket, so that one which is stalled or flooded does not delay the others.
+/// Each bucket has its own limit, so that a stalled or flooded one does not delay the others.
 const MAX_OPEN_REQUESTS: usize = 64;
 
 /// The places of the buckets that have an open request.

@@ -34,7 +34,7 @@ impl Failure {
 pub(crate) enum Kind {
     /// Each operation retries it.
     Temporary,
-    /// Only an operation without a limit on retries does.
+    /// Only an operation without a limit on retries repeats the request.
     Lasting,
     /// The server has refused a token that can be renewed.
     TokenRefused,

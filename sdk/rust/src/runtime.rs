@@ -15,7 +15,7 @@ use tokio::task::coop::unconstrained;
 
 use crate::error::{HeadwaterError, Result};
 
-/// For what blocks: token functions, models and the lookup of names.
+/// The most threads for work that blocks: token functions, models and the lookup of names.
 const MAX_POOL_THREADS: usize = 16_384;
 const THREAD_NAME: &str = "headwater";
 
@@ -76,7 +76,7 @@ fn is_thread_ending() -> bool {
     Handle::try_current().is_err_and(|error| error.is_thread_local_destroyed())
 }
 
-/// For a future that calls functions of the application, which need not be `Send`.
+/// Runs a future that calls functions of the application, which need not be `Send`.
 pub(crate) fn block_on_this_thread<T>(future: impl Future<Output = T>) -> Result<T> {
     if is_thread_ending() {
         return Err(HeadwaterError::bad_argument(

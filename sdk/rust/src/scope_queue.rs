@@ -37,8 +37,8 @@ struct Call {
 #[derive(Clone, PartialEq, Eq)]
 enum State {
     Waiting,
-    /// It runs an attempt. All calls below the number `end` have begun before that, including those
-    /// of an earlier attempt that still runs.
+    /// The call runs an attempt. All calls below the number `end` have begun before it, including
+    /// the calls of an earlier attempt that still runs.
     Leading {
         end: Number,
     },

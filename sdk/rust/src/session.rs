@@ -39,7 +39,7 @@ pub(crate) struct Settings {
     pub(crate) headers: Vec<(String, String)>,
     pub(crate) timeout: Duration,
     pub(crate) retry_for: Duration,
-    /// That of `follow` and `changes`.
+    /// How long `follow` and `changes` are retried.
     pub(crate) live_patience: Patience,
     /// `None` if the application has not chosen.
     pub(crate) multiplex: Option<bool>,
@@ -168,7 +168,7 @@ impl Session {
         Retry::new(patience, self.settings.credentials.has_stored_token())
     }
 
-    /// That of a single request.
+    /// How long a single request is retried.
     pub(crate) fn patience(&self) -> Patience {
         Patience::For(self.settings.retry_for)
     }

@@ -93,9 +93,9 @@ impl SnapshotInfo {
 pub(crate) enum Owner<'a> {
     /// Includes the case where there is nothing to compare.
     Same,
-    /// It can belong to any state.
+    /// The snapshot names no state, so it can belong to any.
     Unnamed,
-    /// With the encoded name.
+    /// The snapshot belongs to the state with this encoded name.
     Other(&'a str),
 }
 

@@ -45,13 +45,13 @@ struct Queue {
     in_flight: Arc<[Message]>,
     messages: Vec<Message>,
     bytes: usize,
-    /// All messages so far, including the sent ones.
+    /// The number of all messages so far, including the sent ones.
     count: u64,
-    /// Those that the server has acknowledged.
+    /// The number of messages that the server has acknowledged.
     stored: u64,
-    /// After the last stored message, if that is known.
+    /// The offset after the last stored message, if it is known.
     offset: Option<String>,
-    /// With the number of the next message. `None` uses the pool.
+    /// The producer, with the number of the next message. With `None`, temporary ones are used.
     producer: Option<Producer>,
     has_started: bool,
     is_sending: bool,
@@ -167,7 +167,7 @@ impl AsyncWriter {
         self.0.queue.lock().stored
     }
 
-    /// For an owner that reports failures itself.
+    /// Turns off the report of a failure, for an owner that reports it itself.
     pub(crate) fn dismiss_report(&self) {
         self.0.queue.lock().report = Report::Done;
     }

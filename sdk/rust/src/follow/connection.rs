@@ -72,7 +72,7 @@ impl Task {
             {
                 let mut roster = self.connection.roster.lock();
                 roster.is_failing = true;
-                // These count the time of their own retries.
+                // A follower with a limit on retries goes on alone, and counts that time itself.
                 roster.release(|member| !member.is_patient, || News::Released);
                 if let Err(error) = &delay {
                     return roster.release(|_| true, || News::Failed(error.clone()));

@@ -210,7 +210,7 @@ impl Followed {
                     let own = if left == 0 { batch.take() } else { batch.clone() };
                     own.is_some_and(|batch| member.inbox.put(batch))
                 }
-                // It has got these messages with its own request.
+                // The follower has got these messages with its own request.
                 Some(end) => member.offset >= end,
                 None => false,
             };

@@ -24,7 +24,7 @@ pub(super) struct OwnRead {
     /// The response to a bootstrap that was requested before the stream's turn.
     ahead: Option<Result<Response<Body>>>,
     bootstrap: Option<AsyncBootstrap>,
-    /// They also continue a bootstrap that is cut.
+    /// The stream's pages, which also continue a bootstrap that was cut off.
     pages: Option<Items<Batch>>,
 }
 

@@ -15,7 +15,7 @@ const MAX_BYTES_AHEAD: usize = 16 << 20;
 
 #[derive(Default)]
 pub(super) struct SnapshotReader {
-    /// Those of the next streams of the group that begin with a snapshot.
+    /// The reads of the next streams of the group that begin with a snapshot.
     ahead: VecDeque<OwnRead>,
     /// The largest snapshot since the last requests. `None` at first, when one is read alone.
     largest_bytes: Option<usize>,

@@ -16,7 +16,7 @@ const LONG_ATTEMPT: Duration = Duration::from_secs(1);
 pub enum Patience {
     /// This many times.
     Retries(u64),
-    /// From its first failure on.
+    /// For this long after the operation's first failure.
     For(Duration),
     /// Until it succeeds, or fails for good.
     Unlimited,
@@ -64,7 +64,7 @@ pub struct Schedule {
 }
 
 impl Schedule {
-    /// That of an operation which has not failed yet.
+    /// The schedule of an operation that has not failed yet.
     pub const fn new(patience: Patience, backoff: Backoff) -> Self {
         Self { patience, backoff, failed_at: None, failures: 0 }
     }
@@ -106,7 +106,7 @@ impl Schedule {
     }
 
     /// Calls `attempt` on this thread, and again after each result for which `retries` is true.
-    /// That is not asked about the last attempt.
+    /// `retries` is not called for the last attempt.
     pub fn repeat<T>(
         mut self,
         mut attempt: impl FnMut() -> T,

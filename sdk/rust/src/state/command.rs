@@ -105,7 +105,7 @@ async fn join<'a>(handles: &[&'a dyn AnyHandle]) -> Result<Vec<Box<dyn Participa
 
 struct Command<'a> {
     participants: Vec<Box<dyn Participant + 'a>>,
-    /// Only the first stream keeps it.
+    /// The idempotency key, which only the first stream keeps.
     key: Option<&'a str>,
     /// Whether each state has been read to the end of its stream during this command.
     is_current: bool,

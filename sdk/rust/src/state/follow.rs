@@ -44,7 +44,7 @@ impl<S: VersionedState> AsyncStateHandle<S> {
     }
 }
 
-/// It has its own state, so that it never delays an update.
+/// A follower has its own state, so that it never delays an update.
 struct Follower<S> {
     folded: Folded<S>,
     batches: Items<Batch>,

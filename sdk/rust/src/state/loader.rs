@@ -19,7 +19,7 @@ const BEGINNING: &str = "-1";
 ///
 /// If a method fails or is cancelled, the state fits the offset only if it `is_intact`.
 pub(super) struct Folded<S> {
-    /// It is cloned only if the application still holds it at the next event.
+    /// The state is cloned only if the application still holds it at the next event.
     pub(super) state: Arc<S>,
     pub(super) offset: String,
     pub(super) is_intact: bool,

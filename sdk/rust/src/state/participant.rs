@@ -55,7 +55,7 @@ pub(super) trait AnyHandle: Send + Sync {
     fn join(&self) -> BoxFuture<'_, Result<Box<dyn Participant + '_>>>;
 }
 
-/// It has the turn of its handle, and its state. Dropping it leaves the handle without a state.
+/// Holds a handle's turn and its state. Dropping a participant leaves the handle without a state.
 pub(super) trait Participant: Send + Sync {
     fn patience(&self) -> Patience;
 

@@ -22,7 +22,7 @@ const DEADLINE: Duration = Duration::from_secs(5);
 const UPLOAD_BYTES_PER_SECOND: u64 = 1 << 20;
 
 impl<S: VersionedState> Folded<S> {
-    /// For a call that appends nothing, and so must not wait long.
+    /// Protects the events for a call that appends nothing, and so must not wait long.
     pub(super) async fn try_to_protect(&mut self) -> Result<()> {
         if self.protection != Protection::Untried {
             return Ok(());

@@ -125,7 +125,7 @@ struct Feeder<'a> {
     input: &'a mut dyn Read,
     limit: Duration,
     pieces: mpsc::UnboundedSender<Next>,
-    /// Has a permit for each further piece that may be read.
+    /// The semaphore has a permit for each further piece that may be read.
     room: Arc<Semaphore>,
     sent_bytes: usize,
     /// The time that was spent waiting for room.
