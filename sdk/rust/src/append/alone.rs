@@ -7,7 +7,7 @@ use serde::Deserialize;
 
 use super::shared::{self, Grouping};
 use super::{Append, Appended, Outgoing};
-use crate::error::HeadwaterError;
+use crate::error::{HeadwaterError, Result};
 use crate::form::MAY_BE_STORED;
 use crate::message::{encode, push_frame};
 use crate::response::{self, broken_off, header, incarnation, next_offset, refusal};
@@ -59,7 +59,8 @@ pub(super) async fn send(this: &Outgoing) -> Attempt<Appended> {
     let incomplete = |error: HeadwaterError| error.with_note(MAY_BE_STORED);
     if content.has_many_numbers() {
         let frames = response::json(&body).map_err(incomplete)?;
-        return Ok(Appended { producer_seq, ..batch_result(frames, incarnation)? });
+        let appended = batch_result(frames, incarnation).map_err(|it| it.about(&stream.path))?;
+        return Ok(Appended { producer_seq, ..appended });
     }
     Ok(Appended {
         offset: next_offset(&head.headers).map_err(incomplete)?,
@@ -83,11 +84,11 @@ async fn close(this: &Outgoing) -> Attempt<Appended> {
     Ok(Appended { offset, duplicate: false, ..Appended::unplaced(incarnation(&head.headers)) })
 }
 
-fn batch_result(frames: Vec<FrameResult>, incarnation: Option<String>) -> Attempt<Appended> {
+fn batch_result(frames: Vec<FrameResult>, incarnation: Option<String>) -> Result<Appended> {
     let mut appended = Appended::unplaced(incarnation);
     for frame in frames {
         if let Some(detail) = frame.error {
-            return Err(refusal(frame.status, frame.code, detail, None).into());
+            return Err(refusal(frame.status, frame.code, detail, None));
         }
         let offset = frame.stream_next_offset.unwrap_or_default();
         // A frame that the server stores now ends after the previous one.

@@ -214,10 +214,10 @@ impl EntryResult {
             if let Some(lease) = &append.stream.lease {
                 lease.note_refusal(&error);
             }
-            return Err(error.into());
+            return Err(error.about(&append.stream.path).into());
         };
         if let Some((pin, received)) = append.stream.pin.as_ref().zip(incarnation.as_ref()) {
-            pin.check(received)?;
+            pin.check(received).map_err(|error| error.about(&append.stream.path))?;
         }
         Ok(Appended {
             offset,
