@@ -10,9 +10,6 @@ const LIBRARIES = process.env.PEER_LIBRARIES?.split(" ") ?? []
 const FOLDER = pathToFileURL(`${process.env.PEER_FOLDER}/`).href
 
 export function resolve(specifier, context, next) {
-  const [library] = specifier.split("/")
-  // Each version of the AI SDK's hooks depends on one exact version of `ai`.
-  const isOfHooks = library === "ai" && context.parentURL?.includes("/node_modules/")
-  const isReplaced = LIBRARIES.includes(library) && !isOfHooks
+  const isReplaced = LIBRARIES.includes(specifier.split("/")[0])
   return next(specifier, isReplaced ? { ...context, parentURL: FOLDER } : context)
 }

@@ -83,7 +83,10 @@ export function mount(t, first) {
   const element = (props) =>
     createElement(StrictMode, null, props && createElement(Component, { page, ...first, ...props }))
   const container = document.createElement("div")
-  container.innerHTML = page.html = renderToString(element({}))
+  const html = renderToString(element({}))
+  container.innerHTML = html
+  // React 18.0 writes a separator even before the first text.
+  page.html = html.replace(/^<!-- -->/, "")
   const errors = []
   const root = hydrateRoot(container, element({}), { onRecoverableError: (e) => errors.push(e) })
   t.after(() => {
