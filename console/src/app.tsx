@@ -19,7 +19,7 @@ import { SignIn } from "./views/sign-in"
 import { ObjectStore } from "./views/store"
 import { Stream } from "./views/stream/stream"
 import { Streams } from "./views/streams"
-import { SubscriptionView } from "./views/subscription"
+import { SubscriptionView } from "./views/subscription/subscription"
 import { Subscriptions } from "./views/subscriptions"
 import { Usage } from "./views/usage"
 

@@ -59,5 +59,9 @@ export function parseTime(text: string): number {
   return /^\d{4}-\d\d-\d\d/.test(text) ? Date.parse(text) : Number.NaN
 }
 
+/** Parses a position as the console shows it, such as `#1,000`, or as plain digits. */
+export const parsePosition = (text: string): number | undefined =>
+  /^#?\d[\d,]*$/.test(text.trim()) ? Number(text.replace(/\D/g, "")) : undefined
+
 export const clamp = (value: number, min: number, max: number): number =>
   Math.max(min, Math.min(max, value))

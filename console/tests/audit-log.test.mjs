@@ -20,7 +20,7 @@ test("the audit log shows who has deleted a stream, with labels as text", async 
   await shows(column(3), "refused UNAUTHORIZED", "applied", "applied", "applied")
   await inspect(page, "audit-log")
 
-  await search("demo/100%41")
+  await search("demo/100%41 ")
   await page.reload()
   await shows(column(5), `api_key ${key.key_id} <img src=x onerror=alert(1)>U+202E`)
   assert.equal(await column(5).locator("bdi").count(), 3)

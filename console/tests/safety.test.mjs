@@ -4,6 +4,7 @@ import assert from "node:assert/strict"
 import { test } from "node:test"
 import {
   doubleClick,
+  follow,
   inspect,
   panel,
   press,
@@ -40,6 +41,35 @@ test("an append whose response is lost is stored once, and another text is not d
   await press(page, "Append")
   await sees(page, "The earlier attempt was stored")
   assert.deepEqual((await send("GET", "/demo/a")).json(), [1, 2])
+})
+
+test("an unconfirmed append is stored once, although others come before its retry", async (t) => {
+  const { page, open, send } = await setUp(t)
+  await send("PUT", "/demo/a")
+  const faults = ["response", undefined, "request"]
+  await page.route(/\/demo\/a\?/, async (route) => {
+    const lost = route.request().method() === "POST" && faults.shift()
+    if (!lost) return route.continue()
+    if (lost === "response") await route.fetch()
+    await route.abort()
+  })
+  async function append(text, isConfirmed) {
+    await box(page).fill(text)
+    await press(page, "Append")
+    if (isConfirmed) await until(async () => (await box(page).inputValue()) === "")
+    else await sees(page.getByRole("alert"), "may be stored or not")
+  }
+  await open("/demo/a")
+  await append("1", false)
+  await append("2", true)
+  await append("3", false)
+  await append("4", true)
+  await follow(page.getByRole("heading", { level: 1 }), "demo")
+  await follow(page, "a")
+  await append("1", true)
+  await sees(page, "The earlier attempt was stored")
+  await append("3", true)
+  assert.deepEqual((await send("GET", "/demo/a")).json(), [1, 2, 4, 3])
 })
 
 test("a new stream or fork with a name that exists is refused", async (t) => {
@@ -81,6 +111,10 @@ test("repeated clicks create one key, and each secret stays in view", async (t) 
   await sees(page.getByRole("table"), "second:read")
   assert.equal(await secrets.count(), 2)
   assert.equal((await send("GET", "/-/keys")).json().key_count, 12)
+
+  await press(page.getByRole("row", { name: "second:read" }), "Revoke…")
+  await press(page, "Revoke key")
+  await until(async () => (await secrets.count()) === 1)
 })
 
 test("a rule says how much it discards, and neither Enter nor a double click confirms", async (t) => {

@@ -35,16 +35,18 @@ inBothModes(
     await inspect(page, "subscriptions")
 
     await follow(page, "mailer")
-    await sees(page.getByRole("table"), "2 B")
+    await sees(page.getByRole("table"), "1 message")
     // The field is filled in, so Enter must not confirm.
     await press(page, "Replay…")
     await shows(page.locator("dialog :focus"), "Cancel")
     await press(page, "Move the cursor")
-    await sees(page.getByRole("table"), "6 B")
+    await sees(page.getByRole("dialog"), "gets 2 messages again")
+    await press(page, "Replay them")
+    await sees(page.getByRole("table"), "3 messages")
     assert.equal((await send("GET", path)).json().streams[0].acked_offset, offset(0))
     await inspect(page, "subscription")
     await submit(page, "Replay…", { From: "now" }, "Move the cursor")
-    await sees(page.getByRole("dialog"), "never gets 6 B of pending messages")
+    await sees(page.getByRole("dialog"), "never gets 3 messages")
     await press(page, "Skip them")
     await press(page, "Resume")
     await sees(panel(page, "Progress"), "active")
@@ -82,5 +84,6 @@ test("a pool shows who holds each stream, and which stream is failing", async (t
 
   await press(active.getByRole("row", { name: "inbox.held" }), "Replay…")
   await press(page, "Move the cursor")
+  await press(page, "End the attempt")
   await shows(column("Stream"), "inbox.poison")
 })

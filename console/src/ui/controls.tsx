@@ -11,6 +11,9 @@ type Children = { children?: ComponentChildren }
 /** The text of a form's field. */
 export type Fields = ((name: string) => string) & { data: FormData }
 
+const fieldsOf = (data: FormData): Fields =>
+  Object.assign((name: string) => String(data.get(name) ?? ""), { data })
+
 /** Runs one request at a time, keeps its error, and refreshes the page after it. */
 export function useAction() {
   const [state, setState] = useState<{ isBusy?: boolean; error?: string }>({})
@@ -33,9 +36,7 @@ export function useAction() {
   const submit = (action: (fields: Fields) => unknown) => (event: SubmitEvent) => {
     event.preventDefault()
     const data = new FormData(event.currentTarget as HTMLFormElement)
-    return run(() =>
-      action(Object.assign((name: string) => String(data.get(name) ?? ""), { data })),
-    )
+    return run(() => action(fieldsOf(data)))
   }
   return { ...state, run, submit }
 }
@@ -52,16 +53,19 @@ export function ActionButton(props: Children & { class?: string; action: () => u
   )
 }
 
-/** What an action would discard, and the text of the button that accepts this. */
+/** What an action would do, which the user has to accept. */
 export interface Question {
-  sentences: string[]
-  confirm: string
+  sentences: ComponentChildren[]
+  /** Replaces the text of the dialog's button. */
+  confirm?: string
+  /** Replaces the dialog's action, to do exactly what the sentences say. */
+  action?: () => unknown
 }
 
+export const questionIfAny = (sentences: string[]): Question | undefined =>
+  sentences.length > 0 ? { sentences } : undefined
+
 interface DialogProps extends Children {
-  /** The text and the class of the button that opens it. */
-  opener: string
-  class?: string
   title: ComponentChildren
   confirm: string
   /** The action cannot be undone, so the focus begins on "Cancel". */
@@ -70,12 +74,14 @@ interface DialogProps extends Children {
   staysOpen?: boolean
   /** Runs before the action. If it returns a question, the user has to confirm that too. */
   review?: (fields: Fields) => Promise<Question | undefined>
-  action: (fields: Fields) => unknown
+  /** Also runs `review` when the dialog opens. */
+  reviewsAtOnce?: boolean
+  action?: (fields: Fields) => unknown
   onClose?: () => void
 }
 
-/** A button that opens a form in a dialog. */
-export function Dialog(props: DialogProps) {
+/** A button, with the text `opener`, that opens a form in a dialog. */
+export function Dialog(props: DialogProps & { opener: string; class?: string }) {
   const [isOpen, setOpen] = useState(false)
   function onClose() {
     setOpen(false)
@@ -91,11 +97,12 @@ export function Dialog(props: DialogProps) {
   )
 }
 
-function OpenDialog({ confirm, isDangerous, staysOpen, ...props }: DialogProps) {
+export function OpenDialog({ confirm, isDangerous, staysOpen, ...props }: DialogProps) {
   // A poll must not change what the user is about to confirm.
   const [{ title, review, action }] = useState(props)
   const [dialog, id] = [useRef<HTMLDialogElement>(null), useId()]
   const { submit, error } = useAction()
+  const firstReview = useAction()
   const close = () => dialog.current?.close()
   useLayoutEffect(() => dialog.current?.showModal(), [])
   const [question, setQuestion] = useState<Question>()
@@ -106,12 +113,26 @@ function OpenDialog({ confirm, isDangerous, staysOpen, ...props }: DialogProps) 
     edits.current++
     setQuestion(undefined)
   }
+  /** Returns whether there is nothing to ask. */
+  async function ask(fields: Fields): Promise<boolean> {
+    const reviewed = ++edits.current
+    const asked = await review?.(fields)
+    if (edits.current !== reviewed || !dialog.current?.open) return false
+    setQuestion(asked)
+    return !asked
+  }
+  useLayoutEffect(() => {
+    if (props.reviewsAtOnce) firstReview.run(() => ask(fieldsOf(new FormData())))
+  }, [])
   async function proceed(fields: Fields) {
-    const reviewed = edits.current
-    const asked = question ? undefined : await review?.(fields)
-    if (edits.current !== reviewed || !dialog.current?.open) return
-    if (asked) return setQuestion(asked)
-    await action(fields)
+    if (!question && !(await ask(fields))) return
+    try {
+      await (question?.action ?? action)?.(fields)
+    } catch (error) {
+      // What the question says can be outdated, so the next attempt asks again.
+      if (question?.action) setQuestion(undefined)
+      throw error
+    }
     if (!staysOpen) close()
   }
   return (
@@ -121,12 +142,12 @@ function OpenDialog({ confirm, isDangerous, staysOpen, ...props }: DialogProps) 
         {props.children}
         {question && (
           <div class="losses" id={`${id}-question`}>
-            {question.sentences.map((sentence) => (
-              <p key={sentence}>{sentence}</p>
+            {question.sentences.map((sentence, index) => (
+              <div key={index}>{sentence}</div>
             ))}
           </div>
         )}
-        <Alert text={error} />
+        <Alert text={error ?? (question ? undefined : firstReview.error)} />
         <div class="row">
           <button type="submit" class={isDangerous || question ? "danger" : "main"}>
             {question?.confirm ?? confirm}

@@ -15,7 +15,7 @@ export function AuditLog() {
   const [filter, setFilter] = useState(parameter("of") ?? "")
   function search(event: SubmitEvent) {
     event.preventDefault()
-    const of = String(new FormData(event.currentTarget as HTMLFormElement).get("of"))
+    const of = String(new FormData(event.currentTarget as HTMLFormElement).get("of")).trim()
     setFilter(of)
     setParameters({ of })
   }

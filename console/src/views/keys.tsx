@@ -30,6 +30,11 @@ export function Keys() {
 function KeyList() {
   const { me } = usePermissions()
   const page = usePaged<KeyListing>("/-/keys")
+  const [created, setCreated] = useState<CreatedKey[]>([])
+  async function revoke({ key_id }: Key) {
+    await request(`/-/keys/${key_id}`, { method: "DELETE" })
+    setCreated((keys) => keys.filter((key) => key.key_id !== key_id))
+  }
   const name = (key: Key) => (
     <>
       <Name text={key.label} />
@@ -44,7 +49,7 @@ function KeyList() {
     { title: "Scopes", cell: (key) => <code class="name">{key.scopes.join(" ")}</code> },
     { title: "Created", cell: (key) => date(key.created_at_ms) },
     { title: "Ends", cell: end },
-    { title: "", cell: (key) => <Revoke {...key} /> },
+    { title: "", cell: (key) => <Revoke {...key} action={() => revoke(key)} /> },
   ]
   return (
     <div class="keys">
@@ -63,14 +68,13 @@ function KeyList() {
             : "This server runs without --auth, so it checks no keys, and each URL is a link."}
         </p>
       </div>
-      <NewKey />
+      <NewKey keys={created} onCreate={(key) => setCreated((keys) => [key, ...keys])} />
     </div>
   )
 }
 
-function NewKey() {
+function NewKey({ keys, onCreate }: { keys: CreatedKey[]; onCreate: (key: CreatedKey) => void }) {
   const form = useRef<HTMLFormElement>(null)
-  const [keys, setKeys] = useState<CreatedKey[]>([])
   const { submit, error } = useAction()
   async function create(field: Fields) {
     const actions = field.data.getAll("action").join(",")
@@ -81,7 +85,7 @@ function NewKey() {
       scopes: patterns.map((pattern) => `${pattern}:${actions}`),
       expires_in_seconds: Number(field("seconds")) || null,
     })
-    setKeys([await created.json(), ...keys])
+    onCreate(await created.json())
     // Another click then finds the form empty, and creates no second key.
     form.current?.reset()
   }
@@ -141,14 +145,14 @@ function Secret({ key_id, label, token }: CreatedKey) {
   )
 }
 
-const Revoke = ({ key_id, label }: Key) => (
+const Revoke = ({ key_id, label, action }: Key & { action: () => unknown }) => (
   <Dialog
     opener="Revoke…"
     class="plain"
     title={["Revoke ", <Name text={label} />, ` ${key_id}?`]}
     confirm="Revoke key"
     isDangerous
-    action={() => request(`/-/keys/${key_id}`, { method: "DELETE" })}
+    action={action}
   >
     <p>The server refuses it at once. Its links and its live readers end too.</p>
   </Dialog>

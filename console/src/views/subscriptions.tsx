@@ -10,7 +10,7 @@ import { Choice } from "../ui/controls"
 import { type Column, Pager, Table, Top } from "../ui/layout"
 import { ErrorText, Name } from "../ui/text"
 import { Refused } from "./refused"
-import { leasedText, PauseButton, pendingText, RetryButton } from "./subscription"
+import { leasedText, PauseButton, pendingText, RetryButton } from "./subscription/subscription"
 
 /** Without `bucket`, it shows the first one that has subscriptions. */
 export function Subscriptions({ bucket }: { bucket?: string }) {
@@ -44,6 +44,10 @@ function useBuckets(): string[] | undefined {
   return used && [...used.map((bucket) => bucket.bucket_id), NO_BUCKET]
 }
 
+/** The delay of a pool's failing stream has ended. */
+const isQueued = ({ type, status, next_attempt_at, pending_streams }: SubscriptionEntry) =>
+  type === "pool" && status === "failed" && pending_streams > 0 && !next_attempt_at
+
 function List({ bucket }: { bucket: string }) {
   const prefixes = usePermissions().prefixes("subscribe", bucket)
   const [prefix, setPrefix] = useState(prefixes[0])
@@ -57,6 +61,9 @@ function List({ bucket }: { bucket: string }) {
   )
   const actions = (it: SubscriptionEntry) => (
     <>
+      {isQueued(it) && (
+        <span class="soft">{it.leased_streams ? "Retry queued or running " : "Retry queued "}</span>
+      )}
       <RetryButton bucket={bucket} subscription={it} class="plain" />
       <PauseButton bucket={bucket} subscription={it} class="plain" />
     </>

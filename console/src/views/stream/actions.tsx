@@ -8,11 +8,12 @@ import type { SignedLink } from "../../api/types"
 import { bytes, DAY, dateTime, HOUR, MINUTE } from "../../format"
 import { CONSOLE, Link, navigate } from "../../router"
 import { Command } from "../../ui/clipboard"
-import { Dialog, type Fields, SelectField } from "../../ui/controls"
+import { Dialog, type Fields, questionIfAny, SelectField } from "../../ui/controls"
 import { Name } from "../../ui/text"
 import { answerPrefixOf } from "./answer/follow"
 import type { StreamProps } from "./context"
 import { Download } from "./download"
+import { unprocessedBefore } from "./pending"
 
 const LIFETIMES = { "1 hour": HOUR, "15 minutes": 15 * MINUTE, "1 day": DAY, "30 days": 30 * DAY }
 
@@ -46,6 +47,8 @@ export function Actions(props: StreamProps) {
           title={title("Delete")}
           confirm="Delete stream"
           isDangerous
+          reviewsAtOnce
+          review={async () => questionIfAny(await unprocessedBefore(source))}
           action={remove}
         >
           <p>

@@ -3,47 +3,66 @@
 import { describe, hasCode, isRefusal } from "../../api/session"
 import type { Source } from "./source"
 
-/** `crypto.randomUUID` is missing on pages that come over plain HTTP. */
-const PRODUCER_ID = `hw-tmp-console-${crypto.getRandomValues(new BigUint64Array(1))[0]?.toString(36)}`
+const UNCONFIRMED_MAX = 100
 
-const UNCERTAIN = "The message may be stored or not. Append it again unchanged: it is stored once."
+const UNCERTAIN =
+  "The message may be stored or not. Append it again unchanged, before you reload the page: it is stored once."
 const FORGOTTEN =
   "The server no longer knows whether it has stored this message. Look for it before you append it again."
+const TOO_MANY = `${UNCONFIRMED_MAX} messages are unconfirmed. Append them again, or reload the page.`
 
-/** Each message has an epoch of its own, so it does not depend on the fate of the one before. */
+/** A later epoch would make the server refuse a retry, so an unconfirmed message keeps its producer. */
+interface Attempt {
+  producerId: string
+  epoch: number
+  sentAtMs: number
+}
+
+/** The messages that the server has not confirmed, by their stream and their text. */
+const unconfirmed = new Map<string, Attempt>()
+const freeProducerIds: string[] = []
 let lastEpoch = 0
 
-export class Appender {
-  /** The last message, until the server has confirmed it. */
-  #unconfirmed?: { text: string; epoch: number; sentAtMs: number }
+/** `crypto.randomUUID` is missing on pages that come over plain HTTP. */
+const newProducerId = () =>
+  `hw-tmp-console-${crypto.getRandomValues(new BigUint64Array(1))[0]?.toString(36)}`
 
-  constructor(
-    readonly source: Source,
-    readonly contentType: string,
-  ) {}
+function begin(key: string): Attempt {
+  if (unconfirmed.size >= UNCONFIRMED_MAX) throw new Error(TOO_MANY)
+  const producerId = freeProducerIds.pop() ?? newProducerId()
+  const attempt = { producerId, epoch: ++lastEpoch, sentAtMs: Date.now() }
+  unconfirmed.set(key, attempt)
+  return attempt
+}
 
-  /** `isDuplicate`: an earlier attempt has stored the message. */
-  async append(text: string): Promise<{ isDuplicate: boolean }> {
-    const body = this.source.charset.encode(text)
-    const earlier = this.#unconfirmed?.text === text ? this.#unconfirmed : undefined
-    this.#unconfirmed = earlier ?? { text, epoch: ++lastEpoch, sentAtMs: Date.now() }
-    const headers = {
-      "content-type": this.contentType,
-      "producer-id": PRODUCER_ID,
-      "producer-epoch": this.#unconfirmed.epoch,
-      "producer-seq": 0,
-    }
-    const query = { retry_age_ms: earlier && Math.max(0, Date.now() - earlier.sentAtMs) }
-    try {
-      const { status } = await this.source.request("", { method: "POST", query, headers, body })
-      this.#unconfirmed = undefined
-      return { isDuplicate: !!earlier && status === 204 }
-    } catch (error) {
-      if (hasCode(error, "PRODUCER_FORGOTTEN")) {
-        this.#unconfirmed = undefined
-        throw new Error(FORGOTTEN)
-      }
-      throw isRefusal(error) ? error : new Error(`${describe(error)} ${UNCERTAIN}`)
-    }
+function settle(key: string, attempt: Attempt) {
+  if (unconfirmed.get(key) !== attempt) return
+  unconfirmed.delete(key)
+  freeProducerIds.push(attempt.producerId)
+}
+
+/** `isDuplicate`: an earlier attempt has stored the message. */
+export async function appendOnce(source: Source, contentType: string, text: string) {
+  const body = source.charset.encode(text)
+  const key = JSON.stringify([source.name.bucket, source.name.id, source.incarnation, text])
+  const earlier = unconfirmed.get(key)
+  const attempt = earlier ?? begin(key)
+  const headers = {
+    "content-type": contentType,
+    "producer-id": attempt.producerId,
+    "producer-epoch": attempt.epoch,
+    "producer-seq": 0,
+  }
+  const query = { retry_age_ms: earlier && Math.max(0, Date.now() - earlier.sentAtMs) }
+  try {
+    const { status } = await source.request("", { method: "POST", query, headers, body })
+    settle(key, attempt)
+    return { isDuplicate: !!earlier && status === 204 }
+  } catch (error) {
+    if (!isRefusal(error)) throw new Error(`${describe(error)} ${UNCERTAIN}`)
+    const isForgotten = hasCode(error, "PRODUCER_FORGOTTEN")
+    // A refused retry does not tell what has become of the first attempt.
+    if (!earlier || isForgotten) settle(key, attempt)
+    throw isForgotten ? new Error(FORGOTTEN) : error
   }
 }

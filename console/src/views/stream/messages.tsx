@@ -3,7 +3,7 @@
 import { useEffect, useLayoutEffect, useMemo, useRef, useState } from "preact/hooks"
 import { offsetText, resourcePath, streamPath } from "../../api/paths"
 import { curl } from "../../api/session"
-import { count, number, parseTime } from "../../format"
+import { count, number, parsePosition, parseTime } from "../../format"
 import { useValue } from "../../observable"
 import { parameter, setParameters } from "../../router"
 import { Command } from "../../ui/clipboard"
@@ -12,7 +12,7 @@ import { Notice } from "../../ui/layout"
 import { Alert } from "../../ui/text"
 import { AnswerFollower } from "./answer/follow"
 import { JoinedAnswer, STATES } from "./answer/view"
-import { type Format, formatOf } from "./content"
+import type { Format } from "./content"
 import type { StreamProps } from "./context"
 import type { ReaderState } from "./reader"
 import { isDocument, JoinedText, Rows } from "./rows"
@@ -38,7 +38,7 @@ export function Messages(stream: StreamProps) {
     Text: "text",
     Hex: "hex",
   }
-  const usual = extent.isJson ? "json" : formatOf(info.content_type) === "hex" ? "hex" : "text"
+  const usual = stream.source.format
   const [format, setFormat] = useState(
     (Object.values(formats).find((it) => it === parameter("as")) ?? usual) as Format,
   )
@@ -290,8 +290,9 @@ function GoTo({ extent, reader }: Props) {
     if (event.key !== "Enter") return
     const text = input.value.trim()
     const timeMs = extent.isJson ? parseTime(text) : Number.NaN
-    if (/^#?\d[\d,]*$/.test(text)) {
-      const position = Math.min(Number(text.replace(/\D/g, "")), extent.last)
+    const wanted = parsePosition(text)
+    if (wanted !== undefined) {
+      const position = Math.min(wanted, extent.last)
       if (position < extent.first) reader.showDiscarded()
       else reader.read(position)
     } else if (timeMs >= 0) {

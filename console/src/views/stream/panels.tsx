@@ -9,7 +9,7 @@ import { Link } from "../../router"
 import { Dialog, type Fields, TextField, useAction } from "../../ui/controls"
 import { Pager, Panel } from "../../ui/layout"
 import { Alert, Name } from "../../ui/text"
-import { Appender } from "./appender"
+import { appendOnce } from "./appender"
 import { block } from "./content"
 import type { StreamProps } from "./context"
 import { effectsOf, parseRule } from "./rule"
@@ -27,7 +27,6 @@ const WAITS: Record<string, string> = {
 export function Write({ info, extent, source, reader, may }: StreamProps) {
   const { submit, error, isBusy } = useAction()
   const [text, setText] = useState("")
-  const [appender] = useState(() => new Appender(source, info.content_type))
   const [wasDuplicate, setWasDuplicate] = useState(false)
   const box = useRef<HTMLTextAreaElement>(null)
   if (info.status === "Closed" || !may("append")) return null
@@ -35,7 +34,7 @@ export function Write({ info, extent, source, reader, may }: StreamProps) {
     // The button is disabled once the box is empty, and would lose the focus.
     box.current?.focus()
     setWasDuplicate(false)
-    setWasDuplicate((await appender.append(text)).isDuplicate)
+    setWasDuplicate((await appendOnce(source, info.content_type, text)).isDuplicate)
     // What was typed during the request stays.
     setText((now) => (now === text ? "" : now))
     if (["page", "paused"].includes(reader.state.value.mode)) reader.resume()

@@ -4,6 +4,7 @@ import { hasCode } from "../../api/session"
 import type { StreamInfo } from "../../api/types"
 import { count, DAY, dateTime, HOUR, MINUTE } from "../../format"
 import { Extent } from "./extent"
+import { unprocessedBefore } from "./pending"
 import type { Source } from "./source"
 
 /** The factor of each unit, and its name. */
@@ -70,7 +71,10 @@ export async function effectsOf(rule: Rule, source: Source): Promise<string[]> {
   const endMs = info.last_write_at_ms + (lifetime?.value ?? Infinity)
   if (lifetime && endMs <= Date.now()) {
     const cause = `Its last write was more than ${lifetime.words} ago.`
-    return [`This rule deletes the whole stream now, with its ${all}. ${cause}`]
+    return [
+      `This rule deletes the whole stream now, with its ${all}. ${cause}`,
+      ...(await effectsOnSubscriptions(rule, source)),
+    ]
   }
   const { position, isExact } = await boundaryOf(rule, source, info)
   const lost = extent.amount(position - extent.first)
@@ -84,7 +88,25 @@ export async function effectsOf(rule: Rule, source: Source): Promise<string[]> {
     extent.snapshot !== undefined && "It discards only messages that a snapshot covers.",
     lifetime &&
       `It deletes the whole stream ${lifetime.words} after its last write: on ${dateTime(endMs)}, unless more is written.`,
+    ...(await effectsOnSubscriptions(rule, source, position)),
   ].filter((sentence) => typeof sentence === "string")
+}
+
+/** `boundary` is the position before which the rule discards messages as soon as it may. */
+async function effectsOnSubscriptions(rule: Rule, source: Source, boundary?: number) {
+  const lost = await unprocessedBefore(source, boundary)
+  // Other pending messages can be discarded later.
+  const unprocessed = lost.length > 0 ? lost : await unprocessedBefore(source)
+  if (unprocessed.length === 0) return []
+  const wait = rule["max-unacked-age"]
+  if (wait) return [...unprocessed, `The rule waits for subscriptions for up to ${wait.words}.`]
+  if (rule["max-bytes"] || rule["max-messages"]) {
+    unprocessed.push("A limit on the size waits for subscriptions for up to an hour.")
+  }
+  if (rule["max-age"] || rule["delete-after"]) {
+    unprocessed.push("A limit on the age does not wait for subscriptions.")
+  }
+  return unprocessed
 }
 
 /** The position before which a limit discards messages. Unless it is exact, it is the highest. */

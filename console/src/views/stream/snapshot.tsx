@@ -2,14 +2,15 @@
 
 import { offsetText, resourcePath } from "../../api/paths"
 import { usePolled } from "../../api/polling"
-import { bytes } from "../../format"
+import { bytes, parsePosition } from "../../format"
 import { download } from "../../ui/clipboard"
-import { ActionButton, Dialog, type Fields, TextField } from "../../ui/controls"
+import { ActionButton, Dialog, type Fields, questionIfAny, TextField } from "../../ui/controls"
 import { Panel } from "../../ui/layout"
 import { ErrorText } from "../../ui/text"
 import { Charset } from "./charset"
 import { block, formatOf, parsesAsJson } from "./content"
 import type { StreamProps } from "./context"
+import { unprocessedBefore } from "./pending"
 
 const PREVIEW_BYTES = 16_000
 
@@ -86,6 +87,8 @@ function Discard({ info, extent, source }: StreamProps) {
       title={`Discard ${amount}?`}
       confirm="Discard them"
       isDangerous
+      reviewsAtOnce
+      review={async () => questionIfAny(await unprocessedBefore(source, extent.snapshot))}
       action={() => source.request(resource, { method: "PUT" })}
     >
       <p>Newcomers start from the snapshot. Nobody can read these messages one by one any more.</p>
@@ -98,8 +101,8 @@ function Publish({ info, extent, source }: StreamProps) {
     const file = field.data.get("file") as File
     const body = new Uint8Array(await file.arrayBuffer())
     const headers = { "content-type": field("type") || file.type || "application/octet-stream" }
-    const position = Number(field("position").trim() || NaN)
-    if (!Number.isInteger(position)) throw new Error("The position must be a whole number.")
+    const position = parsePosition(field("position"))
+    if (position === undefined) throw new Error("The position must be a whole number.")
     const query = extent.isJson ? { record: position } : {}
     const resource = extent.isJson ? "snapshot" : resourceOf(position)
     await source.request(resource, { method: "PUT", query, headers, body })

@@ -5,7 +5,7 @@ import { offsetText, resourcePath, type StreamName, streamPath } from "../../api
 import { hasCode, LONG_POLL_SECONDS, request } from "../../api/session"
 import type { Boundary, StreamInfo } from "../../api/types"
 import { beginsInsideCharacter, Charset, contains, PARTIAL_BYTES_MAX } from "./charset"
-import { formatOf } from "./content"
+import { type Format, formatOf } from "./content"
 import { Extent } from "./extent"
 import { type Matches, matcher } from "./matches"
 
@@ -67,7 +67,9 @@ export interface Page {
 export class Source {
   readonly isJson: boolean
   readonly charset: Charset
-  readonly #incarnation: string
+  readonly incarnation: string
+  /** How its messages are shown by default. */
+  readonly format: Format
   readonly #isUtf8Text: boolean
   /** The end of the last page, where the tail reads on. */
   #last?: { end: number; before?: Bytes }
@@ -78,7 +80,8 @@ export class Source {
   ) {
     this.isJson = info.next_record !== null
     this.charset = new Charset(info.content_type)
-    this.#incarnation = info.incarnation
+    this.incarnation = info.incarnation
+    this.format = this.isJson ? "json" : formatOf(info.content_type) === "hex" ? "hex" : "text"
     this.#isUtf8Text = formatOf(info.content_type) === "text" && this.charset.isUtf8
   }
 
@@ -87,7 +90,7 @@ export class Source {
     const path = resource ? resourcePath(this.name, resource) : streamPath(this.name)
     return request(path, {
       ...options,
-      query: { ...options.query, incarnation: this.#incarnation },
+      query: { ...options.query, incarnation: this.incarnation },
     })
   }
 

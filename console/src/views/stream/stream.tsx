@@ -11,6 +11,7 @@ import { parameter } from "../../router"
 import { Heading, Notice, Top } from "../../ui/layout"
 import { ErrorText, Name } from "../../ui/text"
 import { Refused } from "../refused"
+import { CursorNotice } from "../subscription/failure"
 import { Actions } from "./actions"
 import type { StreamProps } from "./context"
 import { Extent } from "./extent"
@@ -77,6 +78,7 @@ function Incarnation({ name, info, error, isReplaced }: IncarnationProps) {
   }, [reader])
   const forksPath = info.has_forks && resourcePath(name, "forks")
   const forks = usePaged<ForkListing>(forksPath, { query: { limit: FORKS_ON_PAGE } })
+  const subscription = parameter("subscription")
   const may = (action: Action) => permissions.onStream(action, name)
   const props: StreamProps = { info, extent, reader, source: reader.source, may }
   return (
@@ -87,6 +89,7 @@ function Incarnation({ name, info, error, isReplaced }: IncarnationProps) {
         </Heading>
         <Facts {...props} />
         <p role="status">{isReplaced && "This stream was deleted and created again."}</p>
+        {subscription && <CursorNotice name={{ subscription, stream: name }} />}
         <Timeline {...props} forks={forks.data?.forks ?? []} />
       </div>
       <ErrorText error={error} />
