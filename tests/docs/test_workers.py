@@ -20,7 +20,7 @@ def setUpModule():
 
 
 class MailService(http.server.BaseHTTPRequestHandler):
-    """It refuses the mail `bad`. The first try of `limited` gets 429, and that of `hung` nothing."""
+    """It refuses `bad`. At their first tries, `limited` gets 429, and `hung` gets no response."""
 
     def do_POST(self):
         name = json.loads(self.rfile.read(int(self.headers["Content-Length"])))["id"]
