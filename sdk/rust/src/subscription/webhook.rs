@@ -115,7 +115,7 @@ impl AsyncSubscription {
         if wake.bucket_id.as_deref() != bucket || wake.subscription_id != self.id {
             return Err(HeadwaterError::bad_argument("the wake belongs to another subscription"));
         }
-        // The wake's `callback_url` is not used: only the client's URL is known to reach the server.
+        // Only the client's URL is known to reach the server, so `callback_url` is not used.
         let subscription = self.clone();
         let token = WakeToken {
             wake_id: wake.wake_id.clone(),
