@@ -85,7 +85,8 @@ test("each write fails once its lease has ended, and reads go on", async (t) => 
 test("appends share a request only with those of the same lease", async (t) => {
   const { proxy, call, plain, mine, endLease } = await leased(t)
   // With keys, the calls are not joined, and so use the shared route.
-  const append = (n) => (n % 2 ? mine : plain).stream("log").append([n], { key: `key-${n}` })
+  const append = (n) =>
+    (n % 2 ? mine : plain).stream("log").append([n], { key: crypto.randomUUID() })
   const appendBoth = () => Promise.allSettled(range(4).map(append))
   await appendBoth()
   const sent = () => proxy.requests.splice(0).map(({ headers }) => headers["stream-lease"])
