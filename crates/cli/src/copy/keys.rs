@@ -125,8 +125,8 @@ impl PendingKeys {
         self.within(count).next().is_some()
     }
 
-    /// Divides the next `messages` into appends, each with its key if it has one. If the messages of
-    /// a key are in several requests, the last one has the key.
+    /// Divides the next `messages` into appends, each with its key if it has one. If the messages
+    /// of a key are in several requests, the last one has the key.
     pub(super) fn appends<'a, T>(&self, messages: &'a [T]) -> Vec<(&'a [T], Option<&Key>)> {
         let (mut appends, mut done) = (Vec::new(), 0);
         for (records, key) in self.within(messages.len()) {

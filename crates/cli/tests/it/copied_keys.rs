@@ -25,10 +25,11 @@ fn pay(server: &Server, number: u32, content_type: &str, body: &str) -> u16 {
 
 /// Appends two messages with a key for each of `numbers`, and one without a key after them.
 fn pay_all(server: &Server, numbers: Range<u32>) {
+    Wire::open(server).send("PUT", "/demo/account", &[("content-type", JSON)], b"");
     let appends = numbers.flat_map(|number| {
         let key = json!({ "id": format!("pay-{number}"), "epoch": 0, "seq": 0 });
         [
-            json!({ "stream": "account", "messages": [number, 0], "producer": key, "create": true }),
+            json!({ "stream": "account", "messages": [number, 0], "producer": key }),
             json!({ "stream": "account", "messages": ["no key"] }),
         ]
     });

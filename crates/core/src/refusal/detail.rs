@@ -256,8 +256,8 @@ impl fmt::Display for Refusal {
             }
             Self::LoggedTooLarge { limit } => write!(
                 f,
-                "The request would write more than {limit} bytes, the memory for requests. A change \
-                 of attributes writes all attributes of its stream."
+                "The request would write more than {limit} bytes, the memory for requests. A \
+                 change of attributes writes all attributes of its stream."
             ),
             Self::BodyMemoryFull { .. } => f.write_str(
                 "Requests in progress use all memory for bodies, or the bucket's share. This one \

@@ -78,7 +78,7 @@ impl CheckedAppends {
         self.0.appends.retain(|_| indices.next().is_some_and(&mut keeps));
     }
 
-    /// Appends them. On the owner, this calls `check_bucket` first, and `reserve` for what they log.
+    /// Appends them. On the owner, this calls `check_bucket` first, and then `reserve`.
     pub(crate) fn submit(
         self,
         engine: &EngineHandle,
