@@ -53,10 +53,10 @@ impl<'a> LogMemory<'a> {
 /// The bytes of messages and attributes in an entry.
 fn user_bytes(logged: &Logged) -> usize {
     let attributes = match &logged.entry {
-        Entry::AttributesSet { json, .. } => json.as_ref(),
-        Entry::Created(created) => created.attributes.as_ref(),
+        Entry::AttributesSet { json, .. } => json.as_deref(),
+        Entry::Created(created) => created.attributes.as_deref(),
         _ => None,
     };
-    attributes.map_or(0, |json| json.len())
+    attributes.map_or(0, <[u8]>::len)
         + logged.data.as_ref().map_or(0, |data| data.messages.bytes.len())
 }
