@@ -13,7 +13,9 @@ from tests.docs.terminal import BINARY, ROOT, Terminal, block, set_up
 
 DEBUG = ROOT / os.environ.get("CARGO_TARGET_DIR", "target") / "debug"
 PROGRAMS = os.environ.get("TEST_PROGRAMS", DEBUG)
-CARGO_FLAGS = os.environ.get("TEST_CARGO_FLAGS", "--workspace --features headwater/otel")
+CARGO_FLAGS = os.environ.get(
+    "TEST_CARGO_FLAGS", "--workspace --no-default-features --features headwater/otel"
+)
 QUICK, CHANGED, DEV, STEPS, HELP, ALL, UPDATE, SIM, MODEL, BENCH = block(
     "CONTRIBUTING.md", "./test quick")
 

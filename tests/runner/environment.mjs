@@ -22,7 +22,8 @@ const quoted = (word) => `'${word.replaceAll("'", "'\\''")}'`
 /** @param {Mode} mode */
 function cargoFlags({ isRelease }) {
   // One set of features, so that no crate is compiled twice. The release build has no traces.
-  const flags = ["--workspace", "--features", "headwater/otel", "--locked"]
+  // The only default feature is the Rust package's aws-lc, which takes minutes to compile.
+  const flags = ["--workspace", "--no-default-features", "--features", "headwater/otel", "--locked"]
   if (!isRelease) return flags
   // The programs get another folder, so that they do not replace the release binary.
   const folders = ["--config", `build.build-dir='${TARGET}'`, "--target-dir", `${TARGET}/tests`]

@@ -225,8 +225,8 @@ const GROUPS = {
       seconds: 600,
       // With its own folder, no other call of Cargo waits for it.
       run: [
-        "cargo clippy --workspace --features headwater/otel --locked --all-targets \\",
-        '  --target-dir "$TEST_TARGET/clippy" -- -D warnings',
+        "cargo clippy --workspace --no-default-features --features headwater/otel \\",
+        '  --locked --all-targets --target-dir "$TEST_TARGET/clippy" -- -D warnings',
       ],
       load: "spare",
     },

@@ -3,7 +3,6 @@
 mod body;
 mod connections;
 mod failure;
-mod provider;
 #[cfg(feature = "reqwest")]
 mod reqwest;
 mod tls;

@@ -6,10 +6,13 @@ use headwater_client::{BoxError, Headwater};
 use rustls::ClientConfig;
 use rustls::crypto::CryptoProvider;
 
-/// `trusted`, or the fault of a request.
+/// `trusted`, `no-provider`, or the fault of a request.
 fn connect(client: &Headwater) -> String {
     match client.stream("demo/a").and_then(|stream| stream.create()) {
         Ok(()) => "trusted".to_owned(),
+        Err(error) if error.to_string().contains("`aws-lc-rs` or `ring`") => {
+            "no-provider".to_owned()
+        }
         Err(error) => format!("{:?}", error.fault().expect("a fault")),
     }
 }

@@ -38,7 +38,6 @@ mod subscription;
 mod summaries;
 mod support;
 mod times;
-mod tls;
 mod update_all;
 mod warnings;
 mod webhook;
