@@ -2,6 +2,7 @@
 //! numbers and times of their messages come from storage.
 
 use headwater_core::ids::{Offset, Record, WallTime};
+use headwater_core::state::Stream;
 use headwater_core::stream::read::StreamMetadata;
 use headwater_core::subscription::Link;
 use headwater_storage::Error;
@@ -32,7 +33,7 @@ impl Subscriptions {
     /// messages can be counted once the whole log is durable.
     pub fn uncounted_now(&self, link: &Link) -> Option<Uncounted> {
         let id = link.stream.filter(|_| link.has_pending())?;
-        let stream = self.shards.with_stream(id, |stream| stream.metadata())?;
+        let stream = self.shards.with_stream(id, Stream::metadata)?;
         let from = link.read_from().unwrap_or_default();
         (stream.retained <= from).then_some(Uncounted { stream, from, to: link.tail })
     }

@@ -122,7 +122,7 @@ impl Subscriptions {
             match record {
                 Some(record) => position.offset = self.start_of(&stream, record)?,
                 None => {
-                    position.is_inside_message = self.is_in_message(&stream, position.offset)?
+                    position.is_inside_message = self.is_in_message(&stream, position.offset)?;
                 }
             }
         }

@@ -69,13 +69,11 @@ impl Ruler<'_> {
         if target.offset != offset {
             return Err(self.no_boundary(offset, &target));
         }
-        match target.record {
-            Some(record) => self.distance_from_cursor(record),
-            None => {
-                let count = self.count_by_reading(cursor.min(offset), cursor.max(offset))?;
-                Ok(Distance::of(count, cursor < offset))
-            }
+        if let Some(record) = target.record {
+            return self.distance_from_cursor(record);
         }
+        let count = self.count_by_reading(cursor.min(offset), cursor.max(offset))?;
+        Ok(Distance::of(count, cursor < offset))
     }
 
     /// Fails if a read cannot begin at `record`.

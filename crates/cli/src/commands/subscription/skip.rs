@@ -52,6 +52,9 @@ const SHOWN_BYTES_MAX: usize = 2_000;
 /// The most streams that an error names as choices.
 const CHOICES_MAX: usize = 10;
 
+/// Why it matters that other streams fail too.
+const OUTAGE: &str = "if the cause is an outage, this message is good";
+
 /// The first pending message of a stream.
 struct Message {
     bytes: Vec<u8>,
@@ -161,5 +164,3 @@ fn explain(link: &LinkedStream, message: &Message, active: &Active) {
         _ => say(format_args!("{bound}{others} other streams are failing; {OUTAGE}")),
     }
 }
-
-const OUTAGE: &str = "if the cause is an outage, this message is good";
