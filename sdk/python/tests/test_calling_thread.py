@@ -4,9 +4,12 @@ import asyncio
 import logging
 import signal
 import threading
+import time
 
+import httpx
 import pytest
 from headwater_client import Cancellation, Cancelled, ClientClosed, Headwater, HeadwaterError
+from headwater_client._errors import ignoring
 from support import GUARD_SECONDS
 from test_stream import messages
 
@@ -73,6 +76,49 @@ def test_a_signal_handler_ends_the_wait_for_a_response(connected, pool, error):
         interrupting.result(GUARD_SECONDS)
         signal.signal(signal.SIGUSR1, previous)
     assert connection.recv(1) == b""
+
+
+@pytest.mark.parametrize("method", ["append", "close"])
+def test_a_signal_handler_does_not_wait_for_the_append_that_it_interrupts(
+    server, stream, path, method
+):
+    def token():
+        if not calls:
+            calls.append(time.monotonic())
+            signal.raise_signal(signal.SIGUSR1)
+        return server.token
+
+    calls = []
+    previous = signal.signal(signal.SIGUSR1, lambda *_: getattr(own, method)("of the handler"))
+    try:
+        with Headwater(server.url, token, retry_for=GUARD_SECONDS) as client:
+            own = client.stream(path)
+            with ignoring("STREAM_CLOSED"):
+                own.append("interrupted")
+    finally:
+        signal.signal(signal.SIGUSR1, previous)
+    assert time.monotonic() - calls[0] < GUARD_SECONDS
+    assert messages(stream.read())[0] == "of the handler"
+
+
+def test_a_handler_of_the_log_does_not_wait_for_the_append_that_is_retried(
+    server, stream, path, route, pool, caplog
+):
+    class Shipper(logging.Handler):
+        def emit(self, record):
+            own.append("retried")
+
+    route.intercept("POST", lambda _: httpx.Response(503))
+    log, handler = logging.getLogger("headwater_client"), Shipper()
+    log.addHandler(handler)
+    try:
+        with Headwater(server.url, lambda: server.token) as client:
+            own = client.stream(path)
+            with caplog.at_level(logging.INFO, log.name):
+                pool.submit(own.append, "interrupted").result(GUARD_SECONDS)
+    finally:
+        log.removeHandler(handler)
+    assert messages(stream.read()) == ["retried", "interrupted"]
 
 
 def test_code_that_runs_inside_an_operation_can_use_the_client(stream):

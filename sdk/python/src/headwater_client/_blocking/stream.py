@@ -1,8 +1,9 @@
 """The blocking operations on a stream."""
 
-from collections.abc import Callable, Generator, Iterator, Mapping
+from collections.abc import Callable, Coroutine, Generator, Iterator, Mapping
 from contextlib import contextmanager
-from typing import TYPE_CHECKING, Any
+from contextvars import ContextVar
+from typing import TYPE_CHECKING, Any, TypeVar
 
 from .._read.bootstrap import OpenBootstrap
 from .._results import Appended, Batch, Bootstrap, Head, Link
@@ -16,6 +17,11 @@ from .writer import Writer
 
 if TYPE_CHECKING:
     from .state import StateHandle
+
+T = TypeVar("T")
+
+# Whether this thread is inside an append or a close for which it has to call a token function.
+_is_appending = ContextVar("is_appending", default=False)
 
 
 class Stream:
@@ -136,7 +142,8 @@ class Stream:
             Conflict: The stream does not end at `expect_offset`.
             HeadwaterError: For example `STREAM_NOT_FOUND` or `STREAM_CLOSED`.
         """
-        return run(self._stream._append(self._stream._new_append(messages), expect_offset, key))
+        append = self._stream._new_append(messages)
+        return self._store(lambda stream: stream._append(append, expect_offset, key))
 
     def state(
         self,
@@ -344,7 +351,8 @@ class Stream:
 
     def close(self, *last_messages: object) -> None:
         """Ends the stream for all writers and readers, in one step with any last messages."""
-        run(self._stream._close(self._stream._new_append(last_messages) if last_messages else None))
+        last = self._stream._new_append(last_messages) if last_messages else None
+        self._store(lambda stream: stream._close(last))
 
     def delete(self, *, expect_offset: str = UNSET) -> None:
         """Deletes the stream, if it exists.
@@ -358,6 +366,22 @@ class Stream:
             TypeError: `expect_offset` is `None`, or the only condition is `with_incarnation(None)`.
         """
         run(self._stream.delete(expect_offset=expect_offset))
+
+    def _store(self, operation: Callable[[AsyncStream], Coroutine[Any, Any, T]]) -> T:
+        """Runs an append or a close, which usually waits for the earlier ones.
+
+        A handler of a signal or of the log does not wait for the call that it has interrupted, if
+        that call needs the same thread for its token function.
+        """
+        if not self._stream._session.credentials.is_per_request:
+            return run(operation(self._stream))
+        if _is_appending.get():
+            return run(operation(self._stream._unordered))
+        try:
+            _is_appending.set(True)
+            return run(operation(self._stream))
+        finally:
+            _is_appending.set(False)
 
 
 def _messages(start: OpenBootstrap, owner: Threads) -> Iterator[Any]:
