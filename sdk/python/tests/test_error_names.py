@@ -28,6 +28,14 @@ def test_a_missing_stream(client, path):
         assert_named(name_of(path), "STREAM_NOT_FOUND", call)
 
 
+def test_the_stream_that_refuses_a_fork(client, path, name):
+    source, fork = client.stream(path), f"demo/{name}"
+    assert_named(name_of(path), "FORK_SOURCE_NOT_FOUND", lambda: source.fork(fork))
+    source.create()
+    client.stream(fork).create()
+    assert_named(fork, "STREAM_EXISTS", lambda: source.fork(fork))
+
+
 def test_a_replaced_stream(stream, path):
     pinned = stream.with_incarnation(stream.head().incarnation)
     stream.delete()

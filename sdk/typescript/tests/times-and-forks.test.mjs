@@ -157,3 +157,11 @@ test("both options refuse bootstrap, and skipInherited a feed without fork offse
   proxy.always(/changes/, through(renameMember))
   await assert.rejects(caughtUp(proxied, { skipInherited: true }), /no fork_offset for a/)
 })
+
+test("a refused fork names the stream that is the cause", async (t) => {
+  const { bucket, stream } = await newBucket(t)
+  const fork = () => bucket.stream("source ü").fork(`${bucket.id}/copy`)
+  await assert.rejects(fork(), /FORK_SOURCE_NOT_FOUND.*\(stream [^/]+\/source ü\)$/)
+  await Promise.all([stream("source ü"), stream("copy")])
+  await assert.rejects(fork(), /STREAM_EXISTS.*\(stream [^/]+\/copy\)$/)
+})

@@ -24,7 +24,7 @@ interface ExchangeOptions extends Call, TransferOptions {
 }
 
 export async function exchange(url: URL, init: Init, options: ExchangeOptions): Promise<Incoming> {
-  const { fetch, token, pin, onBody, ownPath } = options
+  const { fetch, token, pin, onBody } = options
   const transfer = new Transfer(init.signal, options)
   const { cancel, timed } = transfer
 
@@ -32,6 +32,7 @@ export async function exchange(url: URL, init: Init, options: ExchangeOptions): 
   const redirects = new Redirects(fetch, url, uncached, options.appendRoute)
   const send = () => redirects.send()
   const uploadMs = (init.body?.length ?? 0) / SLOWEST_UPLOAD_BYTES_PER_MS
+  let refusedPath = options.ownPath
   let refusedId: string | undefined
 
   async function refusalOf(response: Response) {
@@ -39,6 +40,10 @@ export async function exchange(url: URL, init: Init, options: ExchangeOptions): 
     const problem =
       isProblem(response) && init.method !== "HEAD" ? await timed(response.json()) : {}
     refusedId = problem.stream
+    // These refusals are about the source, and not about the fork that the path names.
+    if (refusedPath && `${problem.code}`.startsWith("FORK_")) {
+      refusedPath = new Headers(init.headers).get("stream-forked-from") ?? refusedPath
+    }
     redirects.requireOwnRefusal(response, problem.code)
     return refusal(status, problem.code ?? `HTTP_${status}`, problem.detail ?? statusText, headers)
   }
@@ -64,7 +69,7 @@ export async function exchange(url: URL, init: Init, options: ExchangeOptions): 
     return incoming
   } catch (error) {
     cancel()
-    throw redirects.explain(nameStream(error, ownPath && refusedStream(ownPath, refusedId)))
+    throw redirects.explain(nameStream(error, refusedPath && refusedStream(refusedPath, refusedId)))
   }
 }
 

@@ -17,7 +17,9 @@ def name_stream(error: HeadwaterError, request: Request, response: Response) -> 
     """A temporary failure is not about the stream, and a raw request has the caller's own path."""
     if request.is_raw or is_temporary(error):
         return
-    if match := STREAM.match(request.path):
+    is_about_source = (error.code or "").startswith("FORK_")
+    source = request.headers.get("Stream-Forked-From") if is_about_source else None
+    if match := STREAM.match(source or request.path):
         naming_stream(error, unquote(match[1] or match[2]))
     elif match := ATOMIC_APPEND.match(request.path):
         with suppress(ValueError, KeyError, TypeError):
