@@ -40,7 +40,7 @@ class Cost:
 
     @property
     def metadata_bytes(self) -> int:
-        """Those of bodies and segment lists, for each manifest version."""
+        """The bytes of bodies and segment lists, for each manifest version."""
         sent = self.store_bytes["PUT body"] + self.store_bytes["GET body"]
         return sent // max(1, self.requests["PUT manifest"])
 

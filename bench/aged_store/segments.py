@@ -86,7 +86,7 @@ class Segment(NamedTuple):
 
 
 class Manifest:
-    """That of a directory without a running server."""
+    """The manifest of a directory without a running server."""
 
     def __init__(self, directory: Path) -> None:
         self._directory = directory

@@ -319,6 +319,6 @@ def temporary_folder(test):
 
 
 def missing(*programs):
-    """Those of `programs` that are not installed; `/usr/sbin` counts."""
+    """The programs that are neither on the path nor in `/usr/sbin` or `/sbin`."""
     path = os.environ.get("PATH", "") + ":/usr/sbin:/sbin"
     return [program for program in programs if not shutil.which(program, path=path)]

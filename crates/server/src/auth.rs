@@ -97,7 +97,7 @@ impl RootKey {
 pub(crate) struct Auth {
     rules: Rules,
     keys: RwLock<ApiKeys>,
-    /// Those of `rules`. A standby with an uplink has those of the owner instead.
+    /// The root keys of `rules`. A standby with an uplink has the owner's instead.
     root_keys: RwLock<Vec<Arc<Credential>>>,
     jwt: Option<Arc<Jwt>>,
     /// The credential of anonymous requests.
@@ -120,7 +120,7 @@ struct Credential {
     hash: KeyHash,
     scopes: Scopes,
     expires_at: Option<WallTime>,
-    /// That of an API key. It tells a revoked key from a later copy, which has the same id.
+    /// When an API key was created. This tells a revoked key from a later copy with the same id.
     created_at: Option<NodeTime>,
     /// Further data of a JWT.
     token: Option<Issued>,

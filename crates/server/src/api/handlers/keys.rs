@@ -126,7 +126,7 @@ struct CreateKeyRequest {
     label: String,
     scopes: Scopes,
     expires_in_seconds: Option<u64>,
-    /// That of the same key in another cluster.
+    /// The token of the same key in another cluster.
     token: Option<Token>,
 }
 

@@ -77,7 +77,7 @@ impl Encoders {
         Self::within(max > 0, permits(max), permits(max.div_ceil(SPARE_DIVISOR)))
     }
 
-    /// Those of another worker.
+    /// The encoders for another worker.
     pub(crate) fn for_worker(&self) -> Self {
         Self::within(self.is_on, Arc::clone(&self.permits), Arc::clone(&self.spare_places))
     }

@@ -50,7 +50,7 @@ struct State {
     is_last_attempt: bool,
     retry: Option<Retry>,
     user_rate: Option<Box<RateUse>>,
-    /// That of the bucket or the client.
+    /// The request's use of the rate of its bucket or client.
     rate: Option<Box<RateUse>>,
 }
 

@@ -1,7 +1,7 @@
 //! The events that are counted. A large number of seeds must reach each of them. Each list is
 //! sorted.
 
-/// Those of all runs.
+/// The events of all runs.
 pub const EVENTS: &[&str] = &[
     "client: append acknowledged",
     "client: delete acknowledged",
@@ -73,7 +73,7 @@ pub const EVENTS: &[&str] = &[
     "uploaded: segment list",
 ];
 
-/// Those of runs with uplinks.
+/// The events of runs with uplinks.
 pub const UPLINK_EVENTS: &[&str] = &[
     "uplink: append acknowledged",
     "uplink: append of unknown outcome",

@@ -31,7 +31,7 @@ pub(crate) struct Wakes {
     pub(crate) expiries: u64,
     /// The streams of the last expired lease, in their order.
     pub(crate) expired: Vec<Tail>,
-    /// Those of them that are stored until the next lease.
+    /// The streams in `expired` that are stored until the next lease.
     pub(crate) kept: Vec<Tail>,
 }
 

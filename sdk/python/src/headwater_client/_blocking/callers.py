@@ -17,7 +17,7 @@ from typing import Any, Generic, TypeVar
 
 from .._errors import Cancelled, log
 from .._scheduler import GRACE_SECONDS
-from .pools import GreenletPool, Outcome, Pool, result_of, settle
+from .pools import GreenletPool, JobPool, Outcome, result_of, settle
 from .threads import threads
 
 T = TypeVar("T")
@@ -158,7 +158,7 @@ def start_for_caller(function: Callable[[], object], greenlets: GreenletPool | N
     threads().loop.call_soon_threadsafe(start)
 
 
-def application_pool() -> Pool:
+def application_pool() -> JobPool:
     """Runs the application's code. Its patched sockets and locks work only in its own thread."""
     greenlets = _greenlets.get()
     return (greenlets and greenlets()) or threads().pool

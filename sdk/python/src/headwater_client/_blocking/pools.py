@@ -23,7 +23,7 @@ Outcome = tuple[Any, BaseException | None]
 IDLE_THREAD_SECONDS = 60.0
 
 
-class Pool(ABC):
+class JobPool(ABC):
     async def call(self, function: Callable[..., T], *arguments: object) -> T:
         """Calls a function for a task. Cancelling only ends the wait."""
         outcome: asyncio.Future[Outcome] = asyncio.Future()
@@ -53,7 +53,7 @@ class Pool(ABC):
     def _submit(self, job: Job) -> None: ...
 
 
-class ThreadPool(Pool):
+class ThreadPool(JobPool):
     """Daemon threads: as many as run at once, and at least one."""
 
     def __init__(self) -> None:
@@ -95,7 +95,7 @@ class ThreadPool(Pool):
             del job, report
 
 
-class GreenletPool(Pool):
+class GreenletPool(JobPool):
     """A greenlet for each job, in the thread that has made the pool. Any thread can submit."""
 
     def __init__(self, library: Library) -> None:
