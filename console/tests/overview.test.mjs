@@ -95,6 +95,19 @@ inBothModes(test, "refusals are shown as text, even on an empty server", async (
   await inspect(page, "refusals")
 })
 
+test("pending messages are mentioned before they count as a problem", async (t) => {
+  const { page, open } = await setUp(t)
+  await page.route("**/-/stats*", async (route) => {
+    const stats = await (await route.fetch()).json()
+    await route.fulfill({ json: { ...stats, oldest_pending_ms: 20_000 } })
+  })
+  await open("/")
+  await sees(page, "Messages have been pending for 20 s")
+  await page.getByRole("link", { name: "Check the subscriptions" }).click()
+  await shows(page.locator("h1"), "Subscriptions")
+  await page.unrouteAll({ behavior: "ignoreErrors" })
+})
+
 test("a full or hung disk, a waiting subscription and a missing owner are reported", async (t) => {
   const { page, open } = await setUp(t)
   await page.route("**/-/stats*", async (route) => {
@@ -107,7 +120,7 @@ test("a full or hung disk, a waiting subscription and a missing owner are report
     page.locator("h1, .problems h2"),
     "The disk is full: writes are refused",
     "A commit has not ended for 2 min",
-    "A subscription has acknowledged nothing for 10 min",
+    "A subscription is 10 min behind",
   )
   await inspect(page, "trouble")
   await page.getByLabel("Theme").selectOption("dark")

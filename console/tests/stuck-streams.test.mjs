@@ -37,9 +37,9 @@ async function setUpPool(t, ...flags) {
   const finish = ({ lease }, outcome) =>
     send("POST", `${POOL}/ack`, { lease, done: true, ...outcome })
   /** The only ready stream fails twice, and is then delayed for long. */
-  async function fail() {
-    await finish(await claim(), { error: ERROR })
-    await finish(await claim(), { error: ERROR, retry_after_ms: 3_600_000 })
+  async function fail(error = ERROR) {
+    await finish(await claim(), { error })
+    await finish(await claim(), { error, retry_after_ms: 3_600_000 })
   }
   return { ...setup, dialog: page.getByRole("dialog"), linkOf, seek, claim, finish, fail }
 }
@@ -82,6 +82,40 @@ test("a stuck stream shows its error and its message, and the keyboard skips tha
   await sees(panel(page, "Subscription"), "is at #151, with 249 messages pending")
   assert.equal((await linkOf("mail-1")).acked_record, 151)
   await until(() => hasFocus(page))
+})
+
+test("a stream that waits for a rate limit comes after a stuck one", async (t) => {
+  const { page, dialog, open, send, fail } = await setUpPool(t)
+  await send("PUT", "/demo/mail-1", mails(1))
+  await fail("RetryAfter: the handler has asked for a delay of 1 s")
+  await send("PUT", "/demo/mail-2", mails(1))
+  await fail()
+  await open(POOL)
+  await shows(page.locator(".failure > p"), "mail-2 is stuck at #0", "mail-1 is waiting at #0")
+  await page.getByRole("button", { name: "Skip this message…" }).last().click()
+  await sees(dialog, "has only asked for a delay")
+})
+
+test("an error is not shown beside the message of a later position", async (t) => {
+  const { page, open, send, seek, fail } = await setUpPool(t)
+  await send("PUT", "/demo/mail-1", mails(2))
+  await fail()
+  const json = (await send("GET", `${POOL}?active=true`)).json()
+  await page.route(/active=true/, (route) => route.fulfill({ json }))
+  await seek("mail-1", { record: 1 })
+  await open(POOL)
+  await sees(panel(page, "Failing streams"), "The cursor has just moved")
+})
+
+test("a pool names its bucket, and says that no worker takes its streams", async (t) => {
+  const { page, open, send, fail } = await setUpPool(t)
+  await send("PUT", "/demo/mail-1", mails(1))
+  await open(POOL)
+  await sees(page, "check that your workers are running")
+  await fail(ERROR.repeat(20))
+  await follow(page, "Subscriptions of demo")
+  const state = page.getByText("failed", { exact: true })
+  assert.equal(await state.evaluate((it) => it.getClientRects().length), 1, "a word has one line")
 })
 
 test("a skip warns of other failures, and changes nothing if the cursor has moved", async (t) => {

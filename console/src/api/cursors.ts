@@ -23,6 +23,10 @@ export const ackedOffset = (link: LinkedStream): number => Math.max(0, Number(li
 export const isFailing = ({ has_pending, attempt = 1, last_error }: LinkedStream): boolean =>
   has_pending && (attempt >= FAILING_ATTEMPT || !!last_error)
 
+/** The handler has thrown `RetryAfter`. Only its text, which all packages share, tells that. */
+export const isPostponed = ({ last_error }: LinkedStream): boolean =>
+  !!last_error?.includes("the handler has asked for a delay")
+
 export const cursorPath = ({ subscription, stream }: CursorName): string =>
   subscriptionPath(stream.bucket, subscription)
 

@@ -71,7 +71,7 @@ export const Pairs = ({ pairs }: { pairs: Record<string, ComponentChildren> }) =
 export interface Column<T> {
   /** Empty for the column of actions. */
   title: string
-  /** `num` aligns to the right. */
+  /** `num` aligns to the right, and `word` does not wrap. */
   class?: string
   cell: (row: T) => ComponentChildren
 }

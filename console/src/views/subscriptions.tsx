@@ -71,7 +71,11 @@ function List({ bucket }: { bucket: string }) {
   const hasPool = page.data?.subscriptions.some((it) => it.type === "pool")
   const columns: Column<SubscriptionEntry>[] = [
     { title: "Subscription", cell: link },
-    { title: "State", cell: (it) => <span class={it.last_error ? "error" : ""}>{it.status}</span> },
+    {
+      title: "State",
+      class: "word",
+      cell: (it) => <span class={it.last_error ? "error" : ""}>{it.status}</span>,
+    },
     { title: "Pending", cell: pendingText },
     ...(hasPool ? [{ title: "Leased", cell: leasedText }] : []),
     { title: "Last error", cell: (it) => <Name text={it.last_error ?? "none"} /> },

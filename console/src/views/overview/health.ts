@@ -7,7 +7,7 @@ import { bytes, count, duration, time } from "../../format"
 /** A replica that is further behind is a problem, as in the alert `HeadwaterReplicaBehind`. */
 const LAG_MAX_MS = 60_000
 
-/** A subscription that has pending messages without an ack for longer is a problem. */
+/** A subscription that is further behind is a problem. */
 const PENDING_MAX_MS = 300_000
 
 /** A commit that takes longer is a problem, as in the log of the server. */
@@ -99,8 +99,8 @@ export function problemsOf(stats: Stats, error?: unknown): Problem[] {
     !stats.paused &&
       stats.oldest_pending_ms > PENDING_MAX_MS && {
         label: "Subscription behind",
-        title: `A subscription has acknowledged nothing for ${duration(stats.oldest_pending_ms)}`,
-        detail: "Its consumer fails or is away. The view of subscriptions shows the last error.",
+        title: `A subscription is ${duration(stats.oldest_pending_ms)} behind`,
+        detail: "Its consumer fails, is not running, or has not caught up with a backlog.",
       },
     stats.paused && {
       label: "Paused",

@@ -16,6 +16,9 @@ const EMPTY = {
   detail: "Create a stream, write to it, and watch it arrive here. It takes a minute.",
 }
 
+/** A longer wait is mentioned before it counts as a problem, because a stream may be stuck. */
+const PENDING_SHOWN_MS = 10_000
+
 export function Overview({ data: stats, error }: Polled<Stats>) {
   useTitle("Overview")
   if (!stats) return <ErrorText error={error} />
@@ -35,6 +38,12 @@ export function Overview({ data: stats, error }: Polled<Stats>) {
         <div>
           <h1>{summary.title}</h1>
           <p>{summary.detail}</p>
+          {stats.oldest_pending_ms > PENDING_SHOWN_MS && (
+            <p>
+              Messages have been pending for {duration(stats.oldest_pending_ms)}.{" "}
+              <Link to="/-/subscriptions">Check the subscriptions</Link>
+            </p>
+          )}
         </div>
       </div>
       {isEmpty ? (

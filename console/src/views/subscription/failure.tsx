@@ -2,7 +2,14 @@
 
 import type { ComponentChildren } from "preact"
 import { useEffect, useState } from "preact/hooks"
-import { type CursorName, cursorPath, isFailing, linkIn, queryFor } from "../../api/cursors"
+import {
+  type CursorName,
+  cursorPath,
+  isFailing,
+  isPostponed,
+  linkIn,
+  queryFor,
+} from "../../api/cursors"
 import { usePolled } from "../../api/polling"
 import { describe } from "../../api/session"
 import type { LinkedStream, Subscription } from "../../api/types"
@@ -18,6 +25,9 @@ import { type OpenSeek, useSeekDialog } from "./seek"
 /** Each failure reads its message, so only this many more are shown at a time. */
 const FAILURES_SHOWN = 5
 
+const stateText = (link: LinkedStream) =>
+  `${isPostponed(link) ? "is waiting" : "is stuck"} at ${cursorText(link)}`
+
 interface FailuresProps {
   bucket: string
   /** With its leased and stalled streams. */
@@ -27,7 +37,10 @@ interface FailuresProps {
 
 export function Failures({ bucket, pool, open }: FailuresProps) {
   const [shown, setShown] = useState(FAILURES_SHOWN)
-  const failing = pool.streams.filter(isFailing)
+  // A rate limit postpones many streams, which must not hide the few with a bad message.
+  const failing = pool.streams
+    .filter(isFailing)
+    .sort((one, other) => Number(isPostponed(one)) - Number(isPostponed(other)))
   if (failing.length === 0) return null
   return (
     <Panel title="Failing streams">
@@ -35,7 +48,7 @@ export function Failures({ bucket, pool, open }: FailuresProps) {
         const name = { subscription: pool.id, stream: { bucket, id: link.path } }
         return (
           <Failure key={link.path} name={name} link={link} pool={pool} open={open}>
-            <StreamAtCursor name={name} link={link} /> is stuck at {cursorText(link)}
+            <StreamAtCursor name={name} link={link} /> {stateText(link)}
           </Failure>
         )
       })}
@@ -63,7 +76,7 @@ export function CursorNotice({ name }: { name: CursorName }) {
       <ErrorText error={error} />
       {link && isFailing(link) ? (
         <Failure name={name} link={link} pool={data} open={open}>
-          The subscription {subscription} is stuck at {cursorText(link)}
+          The subscription {subscription} {stateText(link)}
         </Failure>
       ) : (
         link && (
@@ -94,7 +107,9 @@ function Failure({ name, link, pool, open, children }: FailureProps) {
       "The worker has reported none."
     ),
     Worker: link.last_worker && <Name text={link.last_worker} />,
-    Message: <FirstPending key={`${link.incarnation} ${link.acked_offset}`} name={name} />,
+    Message: (
+      <FirstPending key={`${link.incarnation} ${link.acked_offset}`} name={name} link={link} />
+    ),
     Waiting: backlogText(link) + since,
     [`Attempt ${link.attempt}`]: nextAttemptText(pool, [link]),
   }
@@ -113,10 +128,12 @@ function Failure({ name, link, pool, open, children }: FailureProps) {
   )
 }
 
-function FirstPending({ name }: { name: CursorName }) {
+function FirstPending({ name, link }: LinkProps) {
   const [shown, setShown] = useState<ComponentChildren>("Reading…")
   async function read() {
     const cursor = await Cursor.read(name)
+    // The position and the error beside this message are those of `link`, until the next poll.
+    if (cursor.link.acked_offset !== link.acked_offset) return "The cursor has just moved."
     const message = await cursor.firstPending()
     return message ? <MessagePreview message={message} source={cursor.source} /> : "None is left."
   }

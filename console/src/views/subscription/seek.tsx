@@ -1,7 +1,7 @@
 /** The dialogs that move a cursor. They outlast the row or the panel that has opened them. */
 
 import { useState } from "preact/hooks"
-import { type CursorName, cursorPath, isFailing, STREAMS_MAX } from "../../api/cursors"
+import { type CursorName, cursorPath, isFailing, isPostponed, STREAMS_MAX } from "../../api/cursors"
 import { request } from "../../api/session"
 import type { Subscription } from "../../api/types"
 import { count, number, parsePosition } from "../../format"
@@ -12,6 +12,7 @@ import { Cursor } from "./cursor"
 import { MessagePreview } from "./message-preview"
 
 const SKIP = "Skip this message"
+const POSTPONED = "The handler has only asked for a delay, so this message is probably good."
 
 export type OpenSeek = (kind: "replay" | "skip", name: CursorName) => void
 
@@ -53,6 +54,7 @@ async function reviewSkip(name: CursorName): Promise<Question> {
       `This skips 1 message, at ${at}. The workers never get it, but it stays in the stream.`,
       <MessagePreview message={message} source={source} />,
       failure,
+      ...(isPostponed(link) ? [POSTPONED] : []),
       others,
     ],
     confirm: SKIP,

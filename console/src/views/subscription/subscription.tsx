@@ -1,7 +1,7 @@
 /** One subscription, with the cursors of its streams, and in a pool their workers. */
 
 import { FAILING_ATTEMPT, isFailing, STREAMS_MAX } from "../../api/cursors"
-import { subscriptionPath, subscriptionsPath } from "../../api/paths"
+import { bucketLabel, subscriptionPath, subscriptionsPath } from "../../api/paths"
 import { type Paged, usePaged } from "../../api/polling"
 import { sendJson } from "../../api/session"
 import type { LinkedStream, Subscription, SubscriptionEntry } from "../../api/types"
@@ -48,7 +48,10 @@ export function SubscriptionView({ bucket, id }: { bucket: string; id: string })
   const all = <Streams bucket={bucket} page={page} open={open} empty="It links no stream yet." />
   return (
     <>
-      <Top title={id} parent={[subscriptionsPath(bucket), "Subscriptions"]}>
+      <Top
+        title={id}
+        parent={[subscriptionsPath(bucket), `Subscriptions of ${bucketLabel(bucket)}`]}
+      >
         {page.data && <RetryButton bucket={bucket} subscription={page.data} />}
         {page.data && <PauseButton bucket={bucket} subscription={page.data} />}
       </Top>
@@ -67,7 +70,7 @@ export function SubscriptionView({ bucket, id }: { bucket: string; id: string })
                   page={active}
                   details={LEASE_COLUMNS}
                   open={open}
-                  empty="No worker has a stream, and no stream has stalled."
+                  empty={idleText(page.data)}
                 />
               </Panel>
               <Panel title="All streams">{all}</Panel>
@@ -84,6 +87,11 @@ export function SubscriptionView({ bucket, id }: { bucket: string; id: string })
     </>
   )
 }
+
+const idleText = ({ paused, pending_streams }: SubscriptionEntry) =>
+  pending_streams > 0 && !paused
+    ? "Streams are pending, but no worker has one. If this lasts, check that your workers are running."
+    : "No worker has a stream, and no stream has stalled."
 
 interface StreamsProps {
   bucket: string
