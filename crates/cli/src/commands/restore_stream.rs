@@ -449,7 +449,8 @@ impl Copy<'_> {
     fn keys(&self) -> Vec<Key> {
         let producers = self.archive.producers(self.stream);
         let keys = producers.filter_map(|(id, state)| {
-            Key::of(id, state.epoch, state.seq, Some(state.last.start.0..state.last.next.0))
+            let records = state.last.start.0..state.last.next.0;
+            Key::of(id, state.epoch, state.seq, Some(records), self.stream.is_json())
         });
         keys.collect()
     }

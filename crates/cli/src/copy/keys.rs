@@ -1,10 +1,12 @@
 //! The idempotency keys of a copy. A key is copied by appending its messages under that key.
 
-use std::collections::{HashSet, VecDeque};
+use std::collections::{HashMap, VecDeque};
+use std::mem::replace;
 use std::ops::Range;
 
 use headwater_contract::{Producer, member};
 use headwater_core::stream::producer::TEMPORARY_PREFIX;
+use headwater_core::wire::batch::FRAMES_MAX;
 use serde::Deserialize as _;
 
 use crate::client::Call;
@@ -17,20 +19,39 @@ pub(super) const COPY_PRODUCER: &str = "headwater-copy";
 /// The most keys of a request. Each can have an append without a key before it and after it.
 const KEYS_A_REQUEST: usize = (APPENDS_MAX - 1) / 2;
 
-/// A producer that has stored one batch in its epoch.
+/// A producer that may have stored only one append in its epoch.
+#[derive(Clone)]
 pub(crate) struct Key {
     pub(super) id: String,
     pub(super) epoch: u64,
-    /// The records of that batch, if the source shows them.
+    /// On a stream that is not JSON, each message of an append takes a sequence number.
+    pub(super) seq: u64,
+    /// The records that were stored with `seq`, if the source shows them.
     records: Option<Range<u64>>,
 }
 
 impl Key {
-    /// `None` if the producer is no key. An append cannot begin at a later sequence number.
-    pub(crate) fn of(id: &str, epoch: u64, seq: u64, records: Option<Range<u64>>) -> Option<Self> {
-        let is_key = seq == 0 && !id.starts_with(TEMPORARY_PREFIX) && id != COPY_PRODUCER;
+    /// `None` if the producer is no key.
+    pub(crate) fn of(
+        id: &str,
+        epoch: u64,
+        seq: u64,
+        records: Option<Range<u64>>,
+        is_json: bool,
+    ) -> Option<Self> {
+        let is_one_append = if is_json { seq == 0 } else { seq < FRAMES_MAX as u64 };
+        let is_key = is_one_append && !id.starts_with(TEMPORARY_PREFIX) && id != COPY_PRODUCER;
         let has_messages = records.as_ref().is_none_or(|records| !records.is_empty());
-        (is_key && has_messages).then(|| Self { id: id.to_owned(), epoch, records })
+        (is_key && has_messages).then(|| Self { id: id.to_owned(), epoch, seq, records })
+    }
+
+    /// The key with each of its sequence numbers, and the records of that number.
+    fn with_each_seq(self, last: Range<u64>) -> impl Iterator<Item = (Range<u64>, Self)> {
+        (0..=self.seq).map(move |seq| {
+            let start = last.start - (self.seq - seq);
+            let end = if seq == self.seq { last.end } else { start + 1 };
+            (start..end, Self { seq, ..self.clone() })
+        })
     }
 }
 
@@ -63,7 +84,9 @@ impl Producers {
     pub(super) fn into_keys(self) -> Vec<Key> {
         let key = |it: Producer| {
             let records = it.record_start.zip(it.record_next).map(|(start, next)| start..next);
-            Key::of(&it.producer_id, it.epoch, it.seq, records)
+            // The listing has records only for JSON streams.
+            let is_json = records.is_some();
+            Key::of(&it.producer_id, it.epoch, it.seq, records, is_json)
         };
         self.all.into_iter().filter_map(key).collect()
     }
@@ -80,7 +103,7 @@ impl Producers {
 /// The keys that wait for their messages.
 #[derive(Default)]
 pub(super) struct PendingKeys {
-    /// Each with its records, in their order.
+    /// An entry for each sequence number of each key, with its records, in their order.
     keys: VecDeque<(Range<u64>, Key)>,
     /// The record of the next message that is sent.
     next_record: u64,
@@ -98,15 +121,26 @@ impl PendingKeys {
         let (Some(mut wanted), Some(copy)) = (source, copy) else {
             return Self { has_omitted: true, ..Self::default() };
         };
-        let present: HashSet<&str> = copy.all.iter().map(|it| it.producer_id.as_str()).collect();
-        wanted.retain(|key| !present.contains(key.id.as_str()));
+        let present: HashMap<&str, u64> =
+            copy.all.iter().map(|it| (it.producer_id.as_str(), it.seq)).collect();
+        wanted.retain(|key| present.get(key.id.as_str()).is_none_or(|seq| *seq < key.seq));
         let wanted_count = wanted.len();
+        // The copy would take the first sequence numbers of such a key for duplicates.
+        wanted.retain(|key| !present.contains_key(key.id.as_str()));
         let unsent =
             |mut key: Key| Some((key.records.take().filter(|it| it.end > next_record)?, key));
         let mut keys: Vec<_> = wanted.into_iter().filter_map(unsent).collect();
         keys.sort_unstable_by_key(|(records, _)| records.end);
+        // Each earlier sequence number needs a message that no other key has.
+        let mut first_free = next_record;
+        keys.retain(|(records, key)| {
+            let free = records.start.saturating_sub(replace(&mut first_free, records.end));
+            key.seq <= free
+        });
         keys.drain(..keys.len().saturating_sub(copy.room()));
-        Self { has_omitted: keys.len() < wanted_count, keys: keys.into(), next_record }
+        let has_omitted = keys.len() < wanted_count;
+        let keys = keys.into_iter().flat_map(|(last, key)| key.with_each_seq(last)).collect();
+        Self { keys, next_record, has_omitted }
     }
 
     /// Whether the source may have a key that the copy does not get.
@@ -145,6 +179,8 @@ impl PendingKeys {
         let passed = self.within(count).count();
         self.has_omitted |= passed > 0 && !has_stored_keys;
         self.keys.drain(..passed);
+        // Without its first sequence numbers, the copy would refuse the rest of a key.
+        while !has_stored_keys && self.keys.pop_front_if(|(_, key)| key.seq > 0).is_some() {}
         self.next_record += count as u64;
     }
 

@@ -311,7 +311,7 @@ impl<'a> StreamWriter<'a> {
             append.producer = key.map(|key| ProducerStamp {
                 id: key.id.clone(),
                 epoch: key.epoch,
-                seq: 0,
+                seq: key.seq,
                 retry_age_ms: None,
             });
             offset += self.stored_len(messages);

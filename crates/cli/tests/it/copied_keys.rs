@@ -126,6 +126,34 @@ fn the_keys_of_a_text_stream_are_restored_and_import_reports_them() {
 }
 
 #[test]
+fn a_key_with_several_text_messages_is_restored() {
+    // More messages than one request of the copy takes, each with a sequence number.
+    let frames = b"\0\0\0\x01x".repeat(600);
+    let pay_batch = |server: &Server| {
+        let headers = [
+            ("content-type", "text/plain"),
+            ("producer-id", "batch"),
+            ("producer-epoch", "0"),
+            ("producer-seq", "0"),
+        ];
+        let answer =
+            Wire::open(server).send("POST", "/demo/account/append-batch", &headers, &frames);
+        assert_eq!(answer.status, 200);
+    };
+    let directory = Directory::new();
+    let source = Server::start(&directory, DEMO);
+    source.run(&["create", STREAM, "--content-type=text/plain"]).ok();
+    assert_eq!(pay(&source, 1, "text/plain", "one"), 200);
+    pay_batch(&source);
+    for_each_copy((&source, &directory), &[], |target, command, differences| {
+        pay_batch(target);
+        let stored = target.run(&["read", STREAM]).ok().matches('x').count();
+        let expected = if command == "import" { (true, 1200) } else { (false, 600) };
+        assert_eq!((omits_keys(differences), stored), expected);
+    });
+}
+
+#[test]
 fn a_second_run_adds_the_keys_of_the_later_messages() {
     let directory = Directory::new();
     let source = Server::start(&directory, DEMO);
