@@ -181,7 +181,17 @@ impl HeadwaterError {
         self
     }
 
-    /// Sets the source of a refusal.
+    /// Names the source of a fork instead of the fork, if the refusal is about that source.
+    pub(crate) fn about_source(mut self, source: impl fmt::Display) -> Self {
+        if let Self::Refused { code: Some(code), stream: Some(stream), .. } = &mut self
+            && code.starts_with("FORK_")
+        {
+            *stream = source.to_string().into();
+        }
+        self
+    }
+
+    /// Sets the cause of a refusal.
     pub(crate) fn caused_by(mut self, cause: Self) -> Self {
         if let Self::Refused { source, .. } = &mut self {
             *source = Some(Box::new(cause));

@@ -152,7 +152,8 @@ impl AsyncStream {
             self.head().await?;
         }
         let request = fork.request(Method::PUT).header("stream-fork-offset", offset);
-        request.header("stream-forked-from", self.path.encoded.as_str()).send().await?;
+        let request = request.header("stream-forked-from", self.path.encoded.as_str());
+        request.send().await.map_err(|error| error.about_source(&self.path))?;
         Ok(fork)
     }
 

@@ -45,6 +45,15 @@ fn a_stream_of_each_surface_has_attributes_and_forks() -> Result<()> {
 }
 
 #[test]
+fn the_refusal_of_a_fork_names_a_missing_source() -> Result<()> {
+    let server = Server::new();
+    let refusal = server.client().stream("demo/missing")?.fork("demo/fork", None).err();
+    let text = refusal.expect("a refusal").to_string();
+    assert!(text.ends_with("(stream demo/missing)"), "{text}");
+    Ok(())
+}
+
+#[test]
 fn a_merge_keeps_the_attributes_that_it_does_not_name() -> Result<()> {
     on_each_surface(|_, stream| {
         stream.set_attrs(&json!({ "kept": 1, "removed": 2, "replaced": { "a": 3 } }))?;
