@@ -34,7 +34,7 @@ export function Subscriptions({ bucket }: { bucket?: string }) {
   )
 }
 
-/** Those of the first 1,000 buckets that have subscriptions, or those that the scopes name. */
+/** The buckets with subscriptions among the first 1,000, or the buckets that the scopes name. */
 function useBuckets(): string[] | undefined {
   const may = usePermissions()
   const listsAll = may.onServer("read") && may.onServer("subscribe")

@@ -2,8 +2,8 @@
 //! requests that carry them.
 
 mod cause;
+mod connections;
 mod connector;
-mod pool;
 mod resolver;
 mod response;
 pub(crate) mod signing;

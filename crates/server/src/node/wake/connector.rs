@@ -21,7 +21,7 @@ use tokio_rustls::TlsConnector;
 use tokio_rustls::rustls::pki_types::ServerName;
 
 use super::cause::{self, Peer};
-use super::pool::RESPONSE_BYTES_MAX;
+use super::connections::RESPONSE_BYTES_MAX;
 use super::resolver::Resolver;
 use crate::common::certificates::{BadCertificate, certificates};
 use crate::common::limits::Tenant;

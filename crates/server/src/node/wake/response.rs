@@ -10,7 +10,7 @@ use hyper::body::Incoming;
 use serde_json::Value;
 use tokio::time::{Instant, timeout, timeout_at};
 
-use super::pool::RESPONSE_BYTES_MAX;
+use super::connections::RESPONSE_BYTES_MAX;
 
 /// How much of an error response is kept for the operator, and how long that may take to arrive.
 const EXCERPT_BYTES_MAX: usize = 512;

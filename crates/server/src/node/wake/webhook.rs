@@ -15,8 +15,8 @@ use serde::Serialize;
 use tokio::time::{Instant, timeout};
 
 use super::cause::{self, Peer};
+use super::connections::{Connection, Connections};
 use super::connector::Connector;
-use super::pool::{Connection, Pool};
 use super::response::{SuccessBody, excerpt, retry_after_ms};
 use super::signing::SigningKey;
 use super::{links_json, token};
@@ -38,7 +38,7 @@ struct Notification<'a> {
 }
 
 pub(crate) struct WebhookSender {
-    pool: Pool,
+    connections: Connections,
     connector: Connector,
     timeout: Duration,
     public_url: Option<String>,
@@ -47,7 +47,9 @@ pub(crate) struct WebhookSender {
 impl WebhookSender {
     pub(crate) fn new(config: &Config, descriptors: usize) -> Result<Self, BadCertificate> {
         Ok(Self {
-            pool: Pool::new(descriptors.min(config.limits.subscriptions.deliveries_max)),
+            connections: Connections::new(
+                descriptors.min(config.limits.subscriptions.deliveries_max),
+            ),
             connector: Connector::new(config)?,
             timeout: config.webhooks.timeout,
             public_url: config.public_url.clone(),
@@ -55,7 +57,7 @@ impl WebhookSender {
     }
 
     pub(crate) fn close_idle_connections(&self) {
-        self.pool.close_idle();
+        self.connections.close_idle();
     }
 
     /// Sends one request, and records its result.
@@ -86,7 +88,7 @@ impl WebhookSender {
         let mut body = SuccessBody::default();
         let time_left = self.timeout.saturating_sub(began.elapsed());
         if timeout(time_left, body.read(response.into_body())).await == Ok(true) {
-            self.pool.put(connection);
+            self.connections.put(connection);
         }
         Ok(body.result())
     }
@@ -101,13 +103,13 @@ impl WebhookSender {
         let request =
             request.map_err(|error| format!("the server cannot send the wake: {error}"))?;
         // The receiver may have closed an unused connection just now. That is no failed delivery.
-        if let Some(mut used) = self.pool.take(&delivery.url)
+        if let Some(mut used) = self.connections.take(&delivery.url)
             && let Ok(response) = used.sender.send_request(request.clone()).await
         {
             return Ok((used, response));
         }
         let tenant = Tenant::of(engine, delivery.wake.name.bucket().as_str());
-        let permit = self.pool.permit().ok_or("all connections for webhooks are in use")?;
+        let permit = self.connections.permit().ok_or("all connections for webhooks are in use")?;
         let socket = Box::pin(self.connector.connect(tenant, &delivery.url)).await?;
         let peer = self.connector.forwarder(&delivery.url).map_or(Peer::Receiver, |_| Peer::Proxy);
         let failed = |error| cause::of_http(peer, &error);

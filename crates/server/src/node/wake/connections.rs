@@ -25,7 +25,7 @@ const IDLE_MAX: Duration = Duration::from_secs(4);
 /// An older connection is not used again, so that a new address of the host takes effect.
 const AGE_MAX: Duration = Duration::from_mins(1);
 
-pub(super) struct Pool {
+pub(super) struct Connections {
     permits: Arc<Semaphore>,
     /// With the time of their last use, the newest one last.
     idle: Mutex<VecDeque<(Connection, Instant)>>,
@@ -40,7 +40,7 @@ pub(super) struct Connection {
     _permit: OwnedSemaphorePermit,
 }
 
-impl Pool {
+impl Connections {
     pub(super) fn new(connections_max: usize) -> Self {
         Self { permits: crate::common::limits::permits(connections_max), idle: Mutex::default() }
     }
