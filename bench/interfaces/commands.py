@@ -70,6 +70,8 @@ def _plan(side: Side, inputs: Inputs, task: str, count: int) -> Callable[[], Run
         return _append_lines(side, lines, APPENDS[task])
     if task in READS:
         return _read(side, lines, READS[task])
+    if task == "import-urls":
+        return _import(side, inputs.short_chats(count), names_each=True)
     contents = inputs.chats(count) if task.endswith("-chats") else [lines]
     match task.removesuffix("-chats"):
         case "import":
@@ -168,24 +170,28 @@ def _read(side: Side, lines: Sequence[bytes], template: str) -> Callable[[], Run
     )
 
 
-def _import(side: Side, contents: Sequence[Sequence[bytes]]) -> Callable[[], Run]:
+def _import(
+    side: Side, contents: Sequence[Sequence[bytes]], names_each: bool = False
+) -> Callable[[], Run]:
     """The floor downloads each stream, and uploads the same messages from prepared files."""
     source, names = _new_bucket(side, contents)
     arrays = [[_file(side, body) for body in bodies(lines)] for lines in contents]
+    bucket_url = f"{side.url}/{source}"
+    urls = " ".join(f"{bucket_url}/{name}" for name in names) if names_each else bucket_url
 
     def plan() -> Run:
         target, _ = _new_bucket(side)
         requests = []
         for name, (first, *others) in zip(names, arrays, strict=True):
             url = f"{side.url}/{target}/{name}"
-            requests.append(_download(f"{side.url}/{source}/{name}", name))
+            requests.append(_download(f"{bucket_url}/{name}", name))
             requests += [_upload("PUT", url, first), *(_upload("POST", url, it) for it in others)]
 
         def check(_: Path) -> None:
             for name, lines in zip(names, contents, strict=True):
                 _check_stored(side, target, name, lines)
 
-        return Run(f"{_headwater(side)} import {side.url}/{source} --as {target}", requests, check)
+        return Run(f"{_headwater(side)} import {urls} --as {target}", requests, check)
 
     return plan
 

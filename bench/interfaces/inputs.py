@@ -14,6 +14,7 @@ Message = dict[str, Any]
 
 #: They take about 100 kB.
 MESSAGES_A_CHAT = 1100
+MESSAGES_A_SHORT_CHAT = 20
 DOCUMENT_CHARACTERS = 750_000
 EVENTS_A_DOCUMENT = 2000
 
@@ -89,6 +90,9 @@ class Inputs:
 
     def chats(self, count: int) -> list[list[bytes]]:
         return in_groups(self.messages(count * MESSAGES_A_CHAT), MESSAGES_A_CHAT)
+
+    def short_chats(self, count: int) -> list[list[bytes]]:
+        return in_groups(self.messages(count * MESSAGES_A_SHORT_CHAT), MESSAGES_A_SHORT_CHAT)
 
 
 def in_groups(lines: Sequence[bytes], size: int) -> list[list[bytes]]:

@@ -69,6 +69,7 @@ COMMAND_TASKS = (
     Task("batch", "`append --batch`, {} lines", 200_000),
     Task("import", "`import`, {} messages", 200_000),
     Task("import-chats", "`import`, {} chats", 100),
+    Task("import-urls", "`import`, {} short chats by their URLs", 300),
     Task("read", "`read`, {} messages", 200_000),
     Task("read-json", "`read --json`, {} messages", 200_000),
     Task("tail", "`tail`, {} messages", 200_000),

@@ -10,7 +10,7 @@ use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 
 use self::other_streams::OtherStreams;
-use self::source::{Source, SourceUrl};
+use self::source::{KnownServers, Source, SourceUrl};
 use crate::address::StreamAddress;
 use crate::client::incarnation::Pin;
 use crate::client::selection::{Name, Namespace, Selection, prefix_needs_bucket};
@@ -110,9 +110,17 @@ pub(crate) fn run(args: &Args, screen: Screen) -> Outcome {
     let results = Results::new(copy::COLUMNS, screen, args.json);
     let client = Client::new(&args.server)?;
     interrupt::defer("copies can be incomplete; the same command continues them")?;
-    let (sources, compared, queued, source_clients) = Default::default();
-    let mut import =
-        Import { args, client: &client, results, sources, compared, queued, source_clients };
+    let (sources, compared, queued, source_clients, servers) = Default::default();
+    let mut import = Import {
+        args,
+        client: &client,
+        results,
+        sources,
+        compared,
+        queued,
+        source_clients,
+        servers,
+    };
     let queued = args.sources.iter().try_for_each(|url| import.url(url));
     let outcome = import.copy_queued().and(queued);
     import.results.finish(outcome)
@@ -134,6 +142,7 @@ struct Import<'a> {
     queued: Vec<Job>,
     /// The clients of their servers, by URL and the token of a link.
     source_clients: HashMap<(String, Option<String>), Client>,
+    servers: KnownServers,
 }
 
 /// One stream to copy.
@@ -146,7 +155,10 @@ struct Job {
 /// The most streams that are copied at a time. Each has a connection to both servers.
 const COPIES_MAX: usize = CONNECTIONS_MAX / 2;
 
-/// Of these, the most that are longer than [`SHORT_BYTES`] or of unknown length. Each has a page
+/// The most streams that wait for their copy.
+const QUEUED_MAX: usize = 1_000;
+
+/// Of the copies, the most that are longer than [`SHORT_BYTES`] or of unknown length. Each has a page
 /// and a batch in memory.
 const LONG_COPIES_MAX: usize = 16;
 const SHORT_BYTES: u64 = 1 << 20;
@@ -154,11 +166,12 @@ const SHORT_BYTES: u64 = 1 << 20;
 impl Import<'_> {
     fn url(&mut self, url: &SourceUrl) -> Outcome {
         let Args { server, source_auth, source_ca, prefix, .. } = self.args;
-        if self.queued.len() >= COPIES_MAX {
+        // Each client keeps its own connections open.
+        if self.queued.len() >= QUEUED_MAX || self.source_clients.len() >= COPIES_MAX {
             self.copy_queued()?;
         }
         let auth = url.link_token.as_ref().or(source_auth.as_ref());
-        let source = Arc::new(url.connect(|base| {
+        let source = Arc::new(url.connect(&mut self.servers, |base| {
             let key = (base.to_string(), url.link_token.clone());
             if let Some(client) = self.source_clients.get(&key) {
                 return Ok(client.clone());

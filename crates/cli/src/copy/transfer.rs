@@ -85,7 +85,7 @@ impl Results {
 
 /// A progress bar on stderr, if that is a terminal. Dropping it removes it.
 pub(crate) struct Progress {
-    bar: ProgressBar,
+    bar: Option<ProgressBar>,
     bytes: u64,
 }
 
@@ -94,14 +94,20 @@ impl Progress {
     pub(crate) fn add(&mut self, bytes: u64) {
         let is_first = self.bytes == 0;
         self.bytes += bytes;
-        if is_first || self.bytes % PROGRESS_STEP_BYTES < bytes {
-            self.bar.set_position(self.bytes);
+        if let Some(bar) = &self.bar
+            && (is_first || self.bytes % PROGRESS_STEP_BYTES < bytes)
+        {
+            bar.set_position(self.bytes);
         }
     }
 }
 
 /// The progress of `len` bytes.
 pub(crate) fn progress(verb: &str, stream: &StreamAddress, len: Option<u64>) -> Progress {
+    Progress { bar: (!BARS.is_hidden()).then(|| new_bar(verb, stream, len)), bytes: 0 }
+}
+
+fn new_bar(verb: &str, stream: &StreamAddress, len: Option<u64>) -> ProgressBar {
     let (bar, template) = match len {
         Some(len) => {
             (ProgressBar::new(len), "[{bar:20}] {bytes} of {total_bytes}, {eta} left: {wide_msg}")
@@ -109,10 +115,8 @@ pub(crate) fn progress(verb: &str, stream: &StreamAddress, len: Option<u64>) -> 
         None => (ProgressBar::no_length(), "{bytes}, {bytes_per_sec}: {wide_msg}"),
     };
     let style = ProgressStyle::with_template(template).expect("a template that is well formed");
-    let bar = BARS
-        .add(bar)
+    BARS.add(bar)
         .with_style(style.progress_chars("=> "))
         .with_message(format!("{verb} {}", escape_bidi(&stream.printable())))
-        .with_finish(ProgressFinish::AndClear);
-    Progress { bar, bytes: 0 }
+        .with_finish(ProgressFinish::AndClear)
 }

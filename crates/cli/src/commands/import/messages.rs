@@ -34,6 +34,10 @@ struct Digest {
 
 const DIGEST_PIECE_BYTES: usize = 128 << 10;
 
+/// A source of at most this size is read before it is written, since a thread would cost more than
+/// it saves.
+const SEQUENTIAL_BYTES_MAX: u64 = 256 << 10;
+
 pub(super) const NOT_A_BOUNDARY: &str = "OFFSET_NOT_A_BOUNDARY";
 
 const DIFFERS: &str = "it exists with other content";
@@ -46,7 +50,12 @@ impl Messages<'_> {
 
     pub(super) fn copy(&self, writer: &mut StreamWriter<'_>) -> Outcome {
         let before = writer.tail();
-        let copied = pipeline(|send| self.read_rest(before, send), |batch| writer.send_all(&batch));
+        let mut write = |batch: Batch| writer.send_all(&batch);
+        let copied = if self.source.len().is_some_and(|len| len <= SEQUENTIAL_BYTES_MAX) {
+            self.read_rest(before, &mut write)
+        } else {
+            pipeline(|mut send| self.read_rest(before, &mut send), write)
+        };
         let appended = copied.map_err(|failure| match failure.code() {
             Some(NOT_A_BOUNDARY) => conflict(self.target, DIFFERS),
             _ => failure,
@@ -89,7 +98,7 @@ impl Messages<'_> {
 
     /// Compares the part up to `end`, where the copy ends, and passes what follows to `send`.
     /// Returns the hash of the latter.
-    fn read_rest(&self, end: u64, send: &dyn Fn(Batch) -> Outcome) -> Result<Hash, Failure> {
+    fn read_rest(&self, end: u64, send: &mut dyn FnMut(Batch) -> Outcome) -> Result<Hash, Failure> {
         let Self { source, target, .. } = *self;
         let start = self.common_start();
         self.check_continues_at(end)?;
@@ -110,7 +119,7 @@ impl Messages<'_> {
                 self.compare(common.finalize(), position == end)?;
             }
             appended.add(new);
-            if new.is_empty() { Ok(()) } else { unsent.push(new).map_or(Ok(()), send) }
+            if new.is_empty() { Ok(()) } else { unsent.push(new).map_or(Ok(()), &mut *send) }
         })?;
         if position < end {
             return Err(conflict(target, DIFFERS));

@@ -1,5 +1,6 @@
 //! Finds out what the URL of a source names, and whether its server is Headwater.
 
+use std::collections::HashMap;
 use std::str::FromStr;
 
 use headwater_client::internal::ResponseForm;
@@ -36,6 +37,17 @@ pub(super) struct Source {
     pub(super) needs_new_name: bool,
 }
 
+/// What the URLs that were asked for their version have turned out to be. Many sources share them.
+#[derive(Default)]
+pub(super) struct KnownServers(HashMap<String, ServerKind>);
+
+#[derive(Clone)]
+enum ServerKind {
+    Headwater,
+    /// With the reason, if the request for the version has failed.
+    Other(Option<String>),
+}
+
 const BASE: &str = "/v1/stream";
 
 impl Source {
@@ -54,6 +66,7 @@ impl SourceUrl {
     /// Looks for Headwater under each prefix of the path, since a proxy can add one.
     pub(super) fn connect(
         &self,
+        known: &mut KnownServers,
         mut client_for: impl FnMut(BaseUrl) -> Result<Client, Failure>,
     ) -> Result<Source, Failure> {
         let client = client_for(self.origin.clone())?;
@@ -62,25 +75,17 @@ impl SourceUrl {
         let mut obstacle = None;
         for at in slashes.filter(|at| base_at.is_none_or(|base_at| base_at == *at)) {
             let (root, rest) = self.path.split_at(at);
-            let found = match is_headwater(&client, root) {
-                Err(failure) if failure.is_transient() => return Err(failure),
-                found => found,
-            };
-            obstacle = found.as_ref().err().map(|failure| failure.reason().to_owned());
-            if found.unwrap_or(false) {
-                let base: BaseUrl = self.origin.join(root).parse().expect("a part of a valid URL");
-                // Not on /ds, where publishing the snapshot would discard messages of the copy.
-                let in_bucket = rest.strip_prefix("/ds/").unwrap_or(&rest[1..]);
-                let name = name_of(if base_at.is_some() { rest } else { in_bucket });
-                let name = name.ok_or_else(|| self.names_nothing())?;
-                return Ok(Source {
-                    client: client_for(base.clone())?,
-                    base,
-                    name,
-                    path: None,
-                    needs_new_name: false,
-                });
+            if let ServerKind::Other(reason) = known.identify(&client, &self.origin, root)? {
+                obstacle = reason;
+                continue;
             }
+            let base: BaseUrl = self.origin.join(root).parse().expect("a part of a valid URL");
+            // Not on /ds, where publishing the snapshot would discard messages of the copy.
+            let in_bucket = rest.strip_prefix("/ds/").unwrap_or(&rest[1..]);
+            let name = name_of(if base_at.is_some() { rest } else { in_bucket });
+            let name = name.ok_or_else(|| self.names_nothing())?;
+            let client = client_for(base.clone())?;
+            return Ok(Source { base, client, name, path: None, needs_new_name: false });
         }
         let rest = &self.path[base_at.map_or(0, |at| at + BASE.len())..];
         if rest.is_empty() {
@@ -128,6 +133,28 @@ fn name_of(encoded: &str) -> Option<Name> {
     let is_reserved = encoded.starts_with(BASE)
         && path.split('/').any(|segment| [".", "..", "~"].contains(&segment));
     path.parse().ok().filter(|_| !is_reserved && !path.contains('\0'))
+}
+
+impl KnownServers {
+    /// Asks the server at the path `root` of `origin`, unless it has answered already.
+    fn identify(
+        &mut self,
+        client: &Client,
+        origin: &BaseUrl,
+        root: &str,
+    ) -> Result<ServerKind, Failure> {
+        let url = origin.join(root);
+        if let Some(kind) = self.0.get(&url) {
+            return Ok(kind.clone());
+        }
+        let kind = match is_headwater(client, root) {
+            Ok(true) => ServerKind::Headwater,
+            Ok(false) => ServerKind::Other(None),
+            Err(failure) if failure.is_transient() => return Err(failure),
+            Err(failure) => ServerKind::Other(Some(failure.reason().to_owned())),
+        };
+        Ok(self.0.entry(url).or_insert(kind).clone())
+    }
 }
 
 fn is_headwater(client: &Client, root: &str) -> Result<bool, Failure> {
