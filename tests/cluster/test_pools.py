@@ -72,6 +72,16 @@ class Pools(ClusterTest):
         self.assertEqual(standby.stop(), 0)
         self.assertEqual(json.loads(finish(claim).body), {"wakes": []})
 
+    def test_an_ack_at_a_standby_claims_and_gets_long_messages_from_the_owner(self):
+        _, standby = self.cluster(standbys=1, put_seconds=0)
+        _, running = self.leases(standby)
+        message = "x" * 60_000
+        self.expect(201, standby, "PUT", "/demo/inbox.b", json.dumps(message), JSON)
+        body = json.dumps({"wakes": [{"lease": running["lease"]}], "claim": json.loads(CLAIM)})
+        response = json.loads(self.expect(200, standby, "POST", f"{POOL}/ack", body, JSON).body)
+        self.assertEqual([entry["messages"] for entry in response["streams"]], [[message]])
+        self.send(200, standby, "ack", response["wakes"][0])
+
     def test_a_lease_outlasts_a_failover_but_not_a_restore(self):
         owner, standby = self.pair_with_fast_failover()
         ended, running = self.leases(owner)

@@ -22,6 +22,7 @@ SETTINGS = {**PULL, "lease_ttl_ms": 60_000, "description": "d"}
 CURSOR = {"stream": "s", "offset": START, "incarnation": None}
 SEEK_CURSOR = {**CURSOR, "record": None, "expected_offset": None}
 LEASE_ACK = {"lease": "", "acks": [CURSOR], "done": False, "error": None, "retry_after_ms": None}
+ACK_CLAIM = {"worker": "w", "limit": 1}
 WAKE = {"wake_id": "w", "generation": 1}
 ACK = {**WAKE, "acks": [CURSOR], "done": False}
 APPEND = {
@@ -150,7 +151,8 @@ class Requests(unittest.TestCase):
         for verb, (_, example) in POOL_EXAMPLES.items():
             path, one = f"{SUBSCRIPTION}/{verb}", {**example, "lease": wake["lease"]}
             schema = schema_of(self.document["paths"][path]["post"])
-            for valid in (one, {"wakes": [one]}):
+            claims = [{"wakes": [one], "claim": ACK_CLAIM}] * (verb == "ack")
+            for valid in (one, {"wakes": [one]}, *claims):
                 for _, body in [("", valid), *variants(valid)]:
                     self.compare(schema, "POST", path, body)
 
@@ -166,7 +168,7 @@ class Requests(unittest.TestCase):
         schemas = self.document["components"]["schemas"]
         nested = {"StreamAppend": APPEND, "Cursor": CURSOR, "SeekCursor": SEEK_CURSOR}
         nested |= {"ProducerStamp": APPEND["producer"], "NewStream": APPEND["create"]}
-        nested |= dict(POOL_EXAMPLES.values())
+        nested |= {"AckClaim": ACK_CLAIM, **dict(POOL_EXAMPLES.values())}
         for name, example in (EXAMPLES | nested).items():
             left_out = {"webhook"} if name == "NewSubscription" else set()
             self.assertEqual(set(schemas[name]["properties"]) - left_out, set(example), name)

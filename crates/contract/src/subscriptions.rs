@@ -4,6 +4,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::common::Page;
+use crate::multi::ReadResult;
 
 #[derive(Serialize, JsonSchema)]
 #[serde(rename_all = "kebab-case")]
@@ -284,6 +285,28 @@ pub enum OneOrMoreWakes<T> {
     More { wakes: Vec<T> },
 }
 
+/// The acks of one wake of a pool, or of several.
+#[derive(Serialize, JsonSchema)]
+#[serde(untagged)]
+#[schemars(inline)]
+pub enum LeaseAcks {
+    One(LeaseAck),
+    More {
+        wakes: Vec<LeaseAck>,
+        /// Claims the streams that are ready after the acks, without a wait.
+        claim: Option<AckClaim>,
+    },
+}
+
+/// The claim in the acks of a pool's worker.
+#[derive(Serialize, JsonSchema)]
+pub struct AckClaim {
+    pub worker: String,
+    /// The most wakes.
+    #[schemars(range(min = 1, max = 500))]
+    pub limit: usize,
+}
+
 /// The ack of a pool's wake.
 #[derive(Serialize, JsonSchema)]
 pub struct LeaseAck {
@@ -306,6 +329,16 @@ pub struct LeaseRelease {
 #[derive(Serialize, JsonSchema)]
 pub struct WakeResults {
     pub results: Vec<WakeResult>,
+}
+
+/// The response to an ack with a claim.
+#[derive(JsonSchema)]
+pub struct WakeResultsWithClaim {
+    pub results: Vec<WakeResult>,
+    /// Empty if no stream is ready, or if only the claim was refused.
+    pub wakes: Vec<PoolWake>,
+    /// The first messages of some of these wakes, from their acked_offset on.
+    pub streams: Vec<ReadResult>,
 }
 
 #[derive(Serialize, JsonSchema)]

@@ -24,7 +24,7 @@ use std::sync::Arc;
 
 pub(crate) use self::keys::add as add_webhook_key;
 pub use self::links::{Link, LinkPage, LinkStart, LinkType, PageSize};
-pub use self::pool::{LEASES_MAX, TurnFailure, is_failing, stall_delay_ms};
+pub use self::pool::{LEASES_MAX, Offer, PoolClaim, TurnFailure, is_failing, stall_delay_ms};
 pub use self::position::{Position, SeekCursor};
 pub use self::progress::{Backlog, Due, SHARED_PERIOD_MS};
 pub use self::retry::{Failure, Retry};
@@ -37,7 +37,7 @@ use crate::ids::{Offset, StreamId, StreamName, SubscriptionName};
 use crate::limits::{EffectiveLimit, Limit};
 use crate::refusal::{Refusal, SubscriptionRefusal};
 use crate::state::{Bucket, Now, State, View};
-use crate::values::{Definition, Stall, Subscription, Tail, WakeId};
+use crate::values::{Definition, Stall, Subscription, Tail};
 
 /// A command on one subscription.
 #[derive(Debug, Clone)]
@@ -109,10 +109,11 @@ pub enum Verb {
     Ack(Ack<Position>, BTreeSet<StreamId>),
     /// `POST …/release`.
     Release(Fence),
-    /// `POST …/claim` on a pool by a worker, with distinct streams and the ids for their wakes.
-    BeginLeases(String, Vec<(WakeId, Tail)>),
-    /// `POST …/ack` and `POST …/release` on a pool. A release is `done` without offsets.
-    AckLeases(Vec<Ack<Position>>),
+    /// `POST …/claim` on a pool.
+    BeginLeases(Offer),
+    /// `POST …/ack` and `POST …/release` on a pool. A release is `done` without offsets. The leases
+    /// of an ack's claim begin after the acks, in the same group of entries.
+    AckLeases(Vec<Ack<Position>>, Option<Offer>),
     /// Ends the leases of a pool with these generations, at their deadline or after a restore.
     EndLeases(Vec<u64>),
 }
@@ -160,10 +161,10 @@ impl SubscriptionCommand {
                 subscription.ack(ack, incidental, self.links, self.random, now.node)?
             }
             Verb::Release(fence) => subscription.release(fence, self.random, now.node)?,
-            Verb::BeginLeases(worker, streams) => {
-                subscription.begin_leases(worker, streams, now)?
+            Verb::BeginLeases(offer) => subscription.ack_and_lease(&[], Some(offer), now)?,
+            Verb::AckLeases(acks, offer) => {
+                subscription.ack_and_lease(acks, offer.as_ref(), now)?
             }
-            Verb::AckLeases(acks) => subscription.ack_leases(acks)?,
             Verb::EndLeases(generations) => vec![subscription.end_leases(generations)],
         };
         Ok(self.write(changes, event))

@@ -97,6 +97,11 @@ impl Log {
         self.store.boundary(metadata.id, lineage, offset, metadata.tail, metadata.next)
     }
 
+    /// Like [`Self::record_at`], without the disk. `None` unless a recent append starts there.
+    pub fn recent_record_at(&self, metadata: &StreamMetadata, offset: Offset) -> Option<Record> {
+        self.store.recent_boundary(metadata.id, offset)
+    }
+
     /// The offset at which message `record` starts.
     pub fn start_of(&self, metadata: &StreamMetadata, record: Record) -> Result<Offset, Error> {
         let lineage = metadata.lineage.as_deref();

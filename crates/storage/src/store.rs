@@ -44,7 +44,7 @@ use parking_lot::Mutex;
 use crate::blob::Blobs;
 use crate::epochs::{EpochGuard, EpochGuards, Protects};
 use crate::health::Health;
-use crate::location::Location;
+use crate::location::{Key, Location};
 use crate::log::allocator::Allocator;
 use crate::log::capacity::Reservation;
 use crate::log::timeout::AllocationTimeout;
@@ -341,6 +341,13 @@ impl<T: Send> Store<T> {
             std::cmp::Ordering::Equal => Ok(Some(next)),
             std::cmp::Ordering::Greater => Ok(None),
         }
+    }
+
+    /// Like [`Store::boundary`], if a recent append of the stream starts at `offset`. It never
+    /// waits, since the index of these appends is in memory.
+    pub fn recent_boundary(&self, stream: StreamId, offset: Offset) -> Option<Record> {
+        let block = self.context.location.find_warm(stream, Key::Byte(offset))?;
+        (block.offset == offset).then_some(block.record)
     }
 
     /// The start of message `record`. The stream has messages below `next` and ends at `tail`,

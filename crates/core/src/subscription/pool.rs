@@ -17,6 +17,24 @@ use crate::values::{LeaseName, StreamLease, Subscription, Tail, WakeId};
 /// The most leases of a pool.
 pub const LEASES_MAX: usize = 100_000;
 
+/// A worker's request for streams of a pool.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct PoolClaim {
+    /// The name of the worker.
+    pub worker: Arc<str>,
+    /// The most wakes.
+    pub limit: usize,
+}
+
+/// The streams that the engine has chosen for a [`PoolClaim`].
+#[derive(Debug, Clone)]
+pub struct Offer {
+    /// The name of the worker.
+    pub worker: Arc<str>,
+    /// Distinct streams, with the ids for their wakes.
+    pub streams: Vec<(WakeId, Tail)>,
+}
+
 /// What a worker reports with the last ack of a turn that has failed.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TurnFailure {
@@ -67,44 +85,7 @@ impl Subscription {
     /// The running lease that `fence` names.
     pub fn lease_of(&self, fence: &Fence) -> Result<&StreamLease, SubscriptionRefusal> {
         let lease = self.leases.get(fence.generation);
-        lease.filter(|it| it.fence() == *fence).ok_or(SubscriptionRefusal::Fenced)
-    }
-
-    /// Leases those of `streams` that are pending and whose names are free.
-    pub(super) fn begin_leases(
-        &self,
-        worker: &str,
-        streams: &[(WakeId, Tail)],
-        now: Now,
-    ) -> Result<Vec<Change>, SubscriptionRefusal> {
-        if !self.definition.config.is_pool() {
-            return Err(SubscriptionRefusal::NotPullWake);
-        }
-        if now.is_paused || self.progress.is_paused {
-            return Err(SubscriptionRefusal::Paused);
-        }
-        let room = LEASES_MAX.saturating_sub(self.leases.count());
-        if room == 0 {
-            return Err(SubscriptionRefusal::LeaseLimit { limit: LEASES_MAX });
-        }
-        let holder: Arc<str> = worker.into();
-        let free = streams.iter().filter(|(_, tail)| self.leases.of(&tail.name).is_none());
-        let pending = free.filter_map(|(id, tail)| {
-            let link = self.link_at(tail)?;
-            link.has_pending().then_some((*id, tail.clone(), link.acked))
-        });
-        let leases = pending.take(room).zip(self.progress.generation + 1..).map(
-            |((id, tail, acked), generation)| StreamLease {
-                generation,
-                id,
-                holder: Arc::clone(&holder),
-                since: now.node,
-                ttl_ms: self.definition.config.lease_ttl_ms,
-                tail,
-                acked,
-            },
-        );
-        Ok(vec![Change::LeasesBegun(leases.collect())])
+        lease.filter(|it| it.id.is_written_as(&fence.wake_id)).ok_or(SubscriptionRefusal::Fenced)
     }
 
     /// The positions of an ack that have no effect, because their stream or link has ended.
@@ -135,14 +116,68 @@ impl Subscription {
         Ok(cursor)
     }
 
-    /// Applies all acks, or none. A heartbeat changes nothing. The links were counted when their
-    /// streams became pending, so no limit applies.
-    pub(super) fn ack_leases(&self, acks: &[Ack<Position>]) -> Result<Vec<Change>, Refusal> {
+    /// Applies all acks and then the offer, or nothing. A heartbeat changes nothing. The links were
+    /// counted when their streams became pending, so no limit applies to the cursors.
+    pub(super) fn ack_and_lease(
+        &self,
+        acks: &[Ack<Position>],
+        offer: Option<&Offer>,
+        now: Now,
+    ) -> Result<Vec<Change>, Refusal> {
         let cursors = acks.iter().filter_map(|ack| self.check_pool_ack(ack).transpose());
         let mut cursors = cursors.collect::<Result<Vec<_>, _>>()?;
         cursors.sort_unstable();
         let ended = acks.iter().filter(|ack| ack.done).map(|ack| ack.fence.generation);
-        Ok(vec![Change::CursorsSet(cursors), Change::LeasesEnded(ended.collect())])
+        let mut ended: Vec<_> = ended.collect();
+        ended.sort_unstable();
+        let begun = offer.map(|offer| self.new_leases(offer, &cursors, &ended, now)).transpose()?;
+        Ok(vec![
+            Change::CursorsSet(cursors),
+            Change::LeasesEnded(ended),
+            Change::LeasesBegun(begun.unwrap_or_default()),
+        ])
+    }
+
+    /// The leases of the offered streams that are pending and whose names are free, once `cursors`
+    /// are set and the generations in `ended` have ended. Both lists are sorted.
+    fn new_leases(
+        &self,
+        Offer { worker, streams }: &Offer,
+        cursors: &[(StreamId, Offset)],
+        ended: &[u64],
+        now: Now,
+    ) -> Result<Vec<StreamLease>, SubscriptionRefusal> {
+        if !self.definition.config.is_pool() {
+            return Err(SubscriptionRefusal::NotPullWake);
+        }
+        if now.is_paused || self.progress.is_paused {
+            return Err(SubscriptionRefusal::Paused);
+        }
+        let room = (LEASES_MAX + ended.len()).saturating_sub(self.leases.count());
+        if room == 0 {
+            return Err(SubscriptionRefusal::LeaseLimit { limit: LEASES_MAX });
+        }
+        let has_ended = |lease: &StreamLease| ended.binary_search(&lease.generation).is_ok();
+        let free =
+            streams.iter().filter(|(_, tail)| self.leases.of(&tail.name).is_none_or(has_ended));
+        let pending = free.filter_map(|(id, tail)| {
+            let moved = cursors.binary_search_by_key(&tail.stream, |(stream, _)| *stream);
+            let mut link = self.link_at(tail)?;
+            link.acked = moved.map_or(link.acked, |at| Some(cursors[at].1));
+            link.has_pending().then_some((*id, tail.clone(), link.acked))
+        });
+        let leases = pending.take(room).zip(self.progress.generation + 1..).map(
+            |((id, tail, acked), generation)| StreamLease {
+                generation,
+                id,
+                holder: Arc::clone(worker),
+                since: now.node,
+                ttl_ms: self.definition.config.lease_ttl_ms,
+                tail,
+                acked,
+            },
+        );
+        Ok(leases.collect())
     }
 
     /// Ends those of the leases that are running.

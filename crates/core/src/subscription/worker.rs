@@ -48,7 +48,7 @@ impl Subscription {
         let is_named = |wake: &&Wake| {
             wake.lease_until.is_some()
                 && fence.generation == self.progress.generation
-                && fence.wake_id == wake.id.to_string()
+                && wake.id.is_written_as(&fence.wake_id)
         };
         self.progress.current(now).filter(is_named).ok_or(SubscriptionRefusal::Fenced)
     }

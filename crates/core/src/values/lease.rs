@@ -64,6 +64,16 @@ pub struct LeaseName {
     pub id: WakeId,
 }
 
+impl WakeId {
+    /// Whether `text` equals `self.to_string()`. Each ack asks this, so it allocates nothing.
+    pub fn is_written_as(self, text: &str) -> bool {
+        let is_digit = |byte: u8| matches!(byte, b'0'..=b'9' | b'a'..=b'f');
+        let digits =
+            text.strip_prefix("w_").filter(|it| it.len() == 16 && it.bytes().all(is_digit));
+        digits.is_some_and(|digits| u64::from_str_radix(digits, 16) == Ok(self.0))
+    }
+}
+
 impl Leases {
     /// The lease with this generation.
     pub fn get(&self, generation: u64) -> Option<&StreamLease> {

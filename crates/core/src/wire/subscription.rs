@@ -5,6 +5,7 @@ mod creation;
 mod pool;
 mod seek;
 
+use std::borrow::Cow;
 use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
 
@@ -47,9 +48,10 @@ const UPDATE_MEMBERS: [&str; 9] = [
 
 /// The body of a request on a subscription.
 #[derive(Debug)]
-pub struct SubscriptionBody {
-    bucket: BucketId,
-    object: Value,
+pub struct SubscriptionBody<'a> {
+    bucket: &'a BucketId,
+    /// An object inside the body is borrowed.
+    object: Cow<'a, Value>,
 }
 
 /// A member that a request does not apply. Clients send whole objects, so it may be empty or repeat
@@ -73,11 +75,11 @@ impl Unapplied {
     }
 }
 
-impl SubscriptionBody {
+impl<'a> SubscriptionBody<'a> {
     /// Checks that `body` is a JSON object.
-    pub fn parse(bucket: &BucketId, body: &[u8]) -> Result<Self, Invalid> {
+    pub fn parse(bucket: &'a BucketId, body: &[u8]) -> Result<Self, Invalid> {
         match bounded::from_slice(without_mark(body)) {
-            Ok(object @ Value::Object(_)) => Ok(Self { bucket: bucket.clone(), object }),
+            Ok(object @ Value::Object(_)) => Ok(Self { bucket, object: Cow::Owned(object) }),
             Ok(_) => Err(invalid("the body must be a JSON object")),
             Err(error) => Err(invalid(format!("the body must be a JSON object: {error}"))),
         }
@@ -184,14 +186,14 @@ impl SubscriptionBody {
     }
 
     fn wake_stream(&self) -> Result<StreamName, Invalid> {
-        stream_name(&self.bucket, self.required("wake_stream", "a string", Value::as_str)?)
+        stream_name(self.bucket, self.required("wake_stream", "a string", Value::as_str)?)
     }
 
     /// The member `streams`.
     pub fn streams(&self) -> Result<BTreeSet<StreamName>, Invalid> {
         let expected = "a list of at most 1000 strings";
         let paths = self.required("streams", expected, |value| list(value, Value::as_str))?;
-        paths.into_iter().map(|path| stream_name(&self.bucket, path)).collect()
+        paths.into_iter().map(|path| stream_name(self.bucket, path)).collect()
     }
 
     /// The body of a claim.
@@ -242,7 +244,7 @@ impl SubscriptionBody {
                 let why = "the offset must be a Stream-Next-Offset of the stream";
                 return Err(SubscriptionRefusal::Offset { stream: stream.into(), why }.into());
             };
-            offsets.push((stream_name(&self.bucket, stream)?, offset));
+            offsets.push((stream_name(self.bucket, stream)?, offset));
         }
         Ok(offsets)
     }
@@ -258,8 +260,9 @@ impl SubscriptionBody {
     }
 
     /// An object inside the body, whose members are read like those of a body.
-    fn nested(&self, value: &Value) -> Option<Self> {
-        value.is_object().then(|| Self { bucket: self.bucket.clone(), object: value.clone() })
+    fn nested<'v>(&'v self, value: &'v Value) -> Option<SubscriptionBody<'v>> {
+        let object = Cow::Borrowed(value);
+        value.is_object().then_some(SubscriptionBody { bucket: self.bucket, object })
     }
 
     /// Whether the member `name` is set to more than an empty value.

@@ -80,11 +80,21 @@ impl PoolQueue {
         }
     }
 
-    /// The next streams for a claim: its share of the ready ones, and at most `limit`.
+    /// The next streams for a waiting claim: its share of the ready ones, and at most `limit`.
     pub(super) fn share(&self, limit: usize) -> Vec<StreamId> {
-        let claims = self.claims.count.load(Ordering::Relaxed).max(1);
-        let share = self.ready.len().div_ceil(claims).min(limit);
-        self.ready.iter().take(share).map(|place| place.stream).collect()
+        self.share_among(self.claims.count.load(Ordering::Relaxed).max(1), limit, &[])
+    }
+
+    /// The same for the claim of an ack, which counts as one more waiting claim. The streams in
+    /// `returning` are about to join the end of the queue.
+    pub(super) fn share_of_ack(&self, limit: usize, returning: &[StreamId]) -> Vec<StreamId> {
+        self.share_among(self.claims.count.load(Ordering::Relaxed) + 1, limit, returning)
+    }
+
+    fn share_among(&self, claims: usize, limit: usize, returning: &[StreamId]) -> Vec<StreamId> {
+        let share = (self.ready.len() + returning.len()).div_ceil(claims).min(limit);
+        let ready = self.ready.iter().map(|place| place.stream);
+        ready.chain(returning.iter().copied()).take(share).collect()
     }
 
     pub(super) fn ready_count(&self) -> usize {

@@ -85,9 +85,14 @@ impl Stalls {
         self.uncount(all.into_values());
     }
 
+    /// The stalls of a stream since its cursor has moved.
+    pub(super) fn count(&self, id: StreamId) -> u64 {
+        self.streams.get(&id).map_or(0, |stream| stream.count)
+    }
+
     /// The number of the current or next wake of a stream since its cursor has moved.
     pub(super) fn attempt(&self, id: StreamId) -> u64 {
-        self.streams.get(&id).map_or(0, |stream| stream.count) + 1
+        self.count(id) + 1
     }
 
     pub(super) fn last(&self, id: StreamId) -> Option<&LastStall> {

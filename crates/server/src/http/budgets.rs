@@ -70,15 +70,26 @@ impl Budgets {
         self.in_time(self.response_memory.for_event(tenant, bytes)).await
     }
 
+    /// Like [`Self::room_for_event`], without a wait.
+    pub(crate) fn room_for_event_now(
+        &self,
+        tenant: Tenant,
+        bytes: u64,
+    ) -> Result<MemoryPermit, Failure> {
+        self.response_memory.for_event_now(tenant, bytes).ok_or_else(|| self.no_response_memory())
+    }
+
     async fn in_time(
         &self,
         room: impl Future<Output = MemoryPermit>,
     ) -> Result<MemoryPermit, Failure> {
-        tokio::time::timeout(MEMORY_TIMEOUT, room).await.map_err(|_elapsed| {
-            let detail = "Unread responses use all response memory, or the bucket's share.";
-            let limit = self.config.answer_bytes_in_flight_max;
-            Failure::busy(detail, limit).named("max-answer-memory")
-        })
+        let in_time = tokio::time::timeout(MEMORY_TIMEOUT, room).await;
+        in_time.map_err(|_elapsed| self.no_response_memory())
+    }
+
+    fn no_response_memory(&self) -> Failure {
+        let detail = "Unread responses use all response memory, or the bucket's share.";
+        Failure::busy(detail, self.config.answer_bytes_in_flight_max).named("max-answer-memory")
     }
 
     /// The permit of a request that reads or writes the body of a snapshot, which takes a file

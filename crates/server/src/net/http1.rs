@@ -271,12 +271,13 @@ impl Http1 {
         let is_live = is_live_read(request.method(), request.uri());
         let in_chunks = !is_live || takes_chunks(&request);
         let is_http_10 = request.version() == Version::HTTP_10;
-        if is_live {
-            request.extensions_mut().insert(Arc::clone(signals));
-        }
         permit.share().attach(request.extensions_mut());
         let (head, body) = request.into_parts();
-        let head = Head::new(head);
+        let mut head = Head::new(head);
+        let notices_close = is_live || head.may_claim();
+        if notices_close {
+            head.extensions.insert(Arc::clone(signals));
+        }
         signals.set_tenant(service.app.access.reader_of(&head));
         let hold = Hold::of(&head, is_check, permit, service);
         let mut handler = handle(Arc::clone(service), permit.clone(), head, body.into(), *peer);
@@ -284,7 +285,7 @@ impl Http1 {
             handler.delay(hold.wait(permit.clone(), Arc::clone(signals)));
         }
         state.step(Stage::Answering);
-        signals.set_waiting(is_live);
+        signals.set_waiting(notices_close);
         handler.map(move |mut reply| {
             signals.set_waiting(false);
             signals.set_received(false);

@@ -9,7 +9,8 @@ use headwater_core::glob::Glob;
 use headwater_core::ids::{BucketId, NodeTime, SubscriptionName};
 use headwater_core::invalid::code;
 use headwater_core::retention_rule::RetentionRule;
-use headwater_core::values::{Definition, Secret};
+use headwater_core::subscription::Fence;
+use headwater_core::values::{Definition, Secret, WakeId};
 use headwater_core::webhook_policy::{Allowed, WebhookPolicy};
 use headwater_core::webhook_url::WebhookUrl;
 use headwater_core::wire::changes::{After, ChangeToken, ChangesQuery};
@@ -66,9 +67,12 @@ fn has_literal_parts(glob: &Glob, name: &str) -> bool {
 }
 
 /// The requests of a pool's workers stay within their limits, and name each wake once.
-fn pool_bodies(pool: &SubscriptionName, body: &SubscriptionBody) {
-    assert!((1..=CLAIM_LIMIT_MAX).contains(&body.claim_limit().unwrap_or(1)));
+fn pool_bodies(pool: &SubscriptionName, body: &SubscriptionBody<'_>) {
     let (acks, releases) = (body.pool_acks(pool).ok(), body.pool_releases(pool).ok());
+    let of_ack = acks.as_ref().and_then(|wakes| wakes.claim.clone());
+    for claim in body.pool_claim().into_iter().chain(of_ack) {
+        assert!((1..=CLAIM_LIMIT_MAX).contains(&claim.limit));
+    }
     for wakes in acks.iter().chain(&releases) {
         let generations: BTreeSet<_> = wakes.acks.iter().map(|it| it.fence.generation).collect();
         assert_eq!(generations.len(), wakes.acks.len());
@@ -79,6 +83,12 @@ fn pool_bodies(pool: &SubscriptionName, body: &SubscriptionBody) {
         assert!(offsets <= STREAMS_MAX);
         assert_eq!(offsets, wakes.incarnations.len(), "the handler pairs them");
         assert!(wakes.acks.iter().all(|ack| ack.done || ack.failure.is_none()));
+        assert!(wakes.claim.is_none() || (wakes.is_list && !wakes.is_heartbeat()));
+        for Fence { wake_id, .. } in wakes.acks.iter().map(|ack| &ack.fence) {
+            let digits = wake_id.get(2..).unwrap_or_default();
+            let id = WakeId(u64::from_str_radix(digits, 16).unwrap_or(0));
+            assert_eq!(id.is_written_as(wake_id), id.to_string() == *wake_id);
+        }
     }
 }
 

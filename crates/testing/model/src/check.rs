@@ -1,6 +1,6 @@
 //! Compares responses of the server with the model.
 
-mod entries;
+pub(crate) mod entries;
 
 use std::io;
 use std::net::SocketAddr;

@@ -420,9 +420,15 @@ impl Model {
         if answer.status != 200 || ask.method == "PATCH" {
             return Ok(());
         }
-        let body = serde_json::from_slice(&answer.body).unwrap_or_default();
+        let body: Value = serde_json::from_slice(&answer.body).unwrap_or_default();
         match ask.subscription() {
-            Some((key, verb)) => self.learn_subscription(ask, &key, verb, body),
+            Some((key, verb)) => {
+                let has_claim = verb == "ack" && body.get("streams").is_some();
+                if has_claim {
+                    self.learn_first_messages(&key.0, &body, &answer.body)?;
+                }
+                self.learn_subscription(ask, &key, verb, body)
+            }
             None if ask.resource == "append" => self.learn_created(ask, &body),
             None if ask.resource == "usage" => self.learn_usage(&ask.bucket, &body),
             None if ask.resource == "changes" => self.learn_changes(ask, &body),

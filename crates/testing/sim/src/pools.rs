@@ -42,12 +42,13 @@ use crate::page_loads::failed;
 use crate::world::{Report, guarded};
 
 /// The rare events that a few seeds must reach.
-pub const EVENTS: [&str; 21] = [
+pub const EVENTS: [&str; 22] = [
     "ack: a lease of an earlier term",
     "ack: a turn ends early",
     "ack: a turn fails after progress",
     "ack: a worker asks for a delay",
     "ack: accepted",
+    "ack: claims its own stream",
     "ack: fenced",
     "ack: invalid",
     "ack: skipped",

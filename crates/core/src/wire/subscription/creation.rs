@@ -31,7 +31,7 @@ impl Creation {
     }
 }
 
-impl SubscriptionBody {
+impl SubscriptionBody<'_> {
     /// The body of `PUT`.
     pub fn creation(&self) -> Result<Creation, Refusal> {
         let config = self.config()?;

@@ -8,7 +8,7 @@ use super::{STREAMS_MAX, SubscriptionBody, invalid, list};
 use crate::ids::SubscriptionName;
 use crate::invalid::Invalid;
 use crate::refusal::Refusal;
-use crate::subscription::{Ack, Fence, TurnFailure};
+use crate::subscription::{Ack, Fence, PoolClaim, TurnFailure};
 use crate::wire::lease;
 
 /// The most wakes in the response to one claim.
@@ -26,30 +26,39 @@ pub struct WakeBodies {
     pub incarnations: Vec<Option<String>>,
     /// Whether the body has the member `wakes`, and so gets a result for each.
     pub is_list: bool,
+    /// The member `claim` of an ack.
+    pub claim: Option<PoolClaim>,
 }
 
 impl WakeBodies {
     /// Whether it only extends leases.
     pub fn is_heartbeat(&self) -> bool {
-        self.acks.iter().all(|ack| !ack.done && ack.offsets.is_empty())
+        self.claim.is_none() && self.acks.iter().all(|ack| !ack.done && ack.offsets.is_empty())
     }
 }
 
-impl SubscriptionBody {
-    /// The member `limit` of a claim.
-    pub fn claim_limit(&self) -> Result<usize, Invalid> {
-        self.required("limit", "a whole number of 1 to 500", |value| {
+impl SubscriptionBody<'_> {
+    /// The body of a claim on a pool.
+    pub fn pool_claim(&self) -> Result<PoolClaim, Invalid> {
+        let worker = self.worker()?.into();
+        let limit = self.required("limit", "a whole number of 1 to 500", |value| {
             let limit = usize::try_from(value.as_u64()?).ok()?;
             (1..=CLAIM_LIMIT_MAX).contains(&limit).then_some(limit)
-        })
+        })?;
+        Ok(PoolClaim { worker, limit })
     }
 
     /// The body of an ack on `pool`.
     pub fn pool_acks(&self, pool: &SubscriptionName) -> Result<WakeBodies, Refusal> {
-        self.wakes(|wake| {
+        let bodies = self.wakes(|wake| {
             let ack = wake.ack_of(wake.pool_fence(pool)?)?;
             Ok((Ack { failure: wake.failure(ack.done)?, ..ack }, wake.incarnations("acks")?))
-        })
+        })?;
+        let claim = self.optional("claim", "an object", |value| self.nested(value))?;
+        if claim.is_some() && !bodies.is_list {
+            return Err(invalid("only an ack with the member wakes takes a claim").into());
+        }
+        Ok(WakeBodies { claim: claim.map(|claim| claim.pool_claim()).transpose()?, ..bodies })
     }
 
     /// The body of a release on `pool`.
@@ -75,7 +84,7 @@ impl SubscriptionBody {
     /// Reads each element of `wakes`, or else the body itself.
     fn wakes(
         &self,
-        read: impl Fn(&Self) -> Result<(Ack, Vec<Option<String>>), Refusal>,
+        read: impl Fn(&SubscriptionBody<'_>) -> Result<(Ack, Vec<Option<String>>), Refusal>,
     ) -> Result<WakeBodies, Refusal> {
         let listed = self.optional("wakes", "a list of 1 to 1000 objects", |value| {
             list(value, |item| self.nested(item)).filter(|wakes| !wakes.is_empty())
@@ -85,9 +94,15 @@ impl SubscriptionBody {
             let detail = format!("with wakes, the member {member} belongs in each wake");
             return Err(invalid(detail).into());
         }
-        let mut bodies = WakeBodies { acks: Vec::new(), incarnations: Vec::new(), is_list };
+        let wakes = listed.as_deref().unwrap_or(std::slice::from_ref(self));
+        let mut bodies = WakeBodies {
+            acks: Vec::with_capacity(wakes.len()),
+            incarnations: Vec::with_capacity(wakes.len()),
+            is_list,
+            claim: None,
+        };
         let (mut generations, mut offsets) = (BTreeSet::new(), 0);
-        for wake in listed.as_deref().unwrap_or(std::slice::from_ref(self)) {
+        for wake in wakes {
             let (ack, incarnations) = read(wake)?;
             if !generations.insert(ack.fence.generation) {
                 return Err(invalid("wakes must not name a wake twice").into());

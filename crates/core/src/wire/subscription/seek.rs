@@ -8,17 +8,17 @@ use crate::invalid::Invalid;
 use crate::position::{OffsetToken, ReadStart};
 use crate::subscription::SeekCursor;
 
-impl SubscriptionBody {
+impl SubscriptionBody<'_> {
     /// The member `cursors` of a seek.
     pub fn cursors(&self) -> Result<Vec<SeekCursor>, Invalid> {
         let cursors = self.required("cursors", "a list of 1 to 1000 objects", |value| {
             list(value, |item| self.nested(item)).filter(|cursors| !cursors.is_empty())
         })?;
-        cursors.iter().map(Self::cursor).collect()
+        cursors.iter().map(SubscriptionBody::cursor).collect()
     }
 
     fn cursor(&self) -> Result<SeekCursor, Invalid> {
-        let name = stream_name(&self.bucket, self.required("stream", "a string", Value::as_str)?)?;
+        let name = stream_name(self.bucket, self.required("stream", "a string", Value::as_str)?)?;
         let offset = self.optional("offset", "a string", Value::as_str)?;
         let to = match (offset, self.optional("record", "a whole number", Value::as_u64)?) {
             (Some(offset), None) => {

@@ -7,8 +7,8 @@ use headwater_core::ids::{BucketId, Offset, SubscriptionName};
 use headwater_core::refusal::Refusal;
 use headwater_core::state::State;
 use headwater_core::subscription::{
-    Ack, Attempt, Backlog, Due, Fence, Link, LinkStart, Position, Quota, SubscriptionCommand, Verb,
-    WebhookResult,
+    Ack, Attempt, Backlog, Due, Fence, Link, LinkStart, Offer, Position, Quota,
+    SubscriptionCommand, Verb, WebhookResult,
 };
 use headwater_core::values::{Definition, LeaseName, Secret, Stall, Subscription, Tail, WakeId};
 use headwater_core::wire::subscription::{SubscriptionBody, stream_name};
@@ -73,19 +73,18 @@ pub(super) fn command(
             let offsets = positions(bucket, &tails, words);
             Verb::Ack(Ack::new(fence, offsets, words.flag("done")), [].into())
         }
-        "lease" => {
-            let streams = tails.into_iter().map(|tail| (WakeId(RANDOM), tail));
-            Verb::BeginLeases(words.next().into(), streams.collect())
-        }
-        "ack-lease" => {
+        "lease" => Verb::BeginLeases(offer(words.next(), tails)),
+        verb @ ("ack-lease" | "ack-and-lease") => {
+            let worker = (verb == "ack-and-lease").then(|| words.next());
             let offsets = positions(bucket, &tails, words);
-            Verb::AckLeases(vec![Ack::new(fence, offsets, words.flag("done"))])
+            let ack = Ack::new(fence, offsets, words.flag("done"));
+            Verb::AckLeases(vec![ack], worker.map(|worker| offer(worker, tails)))
         }
         "end-lease" => Verb::EndLeases(vec![generation]),
         "check-lease" => {
             let lease = LeaseName { pool: name.clone(), generation, id: WakeId(RANDOM) };
             world.shard(bucket.shard()).check_lease(&lease)?;
-            Verb::AckLeases(Vec::new())
+            Verb::AckLeases(Vec::new(), None)
         }
         verb => panic!("{}: no such verb: {verb}", words.place),
     };
@@ -98,6 +97,11 @@ pub(super) fn command(
         subscriptions: Quota { used: links.len(), limit: 2 },
         links: Quota { used: links.iter().sum(), limit: 5 },
     })))
+}
+
+fn offer(worker: &str, tails: Vec<Tail>) -> Offer {
+    let streams = tails.into_iter().map(|tail| (WakeId(RANDOM), tail));
+    Offer { worker: worker.into(), streams: streams.collect() }
 }
 
 /// The offsets in the words `a=` and `b=`. All messages of these scripts have two bytes.

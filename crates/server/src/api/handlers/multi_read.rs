@@ -16,7 +16,7 @@ use futures_util::future::OptionFuture;
 use futures_util::{StreamExt as _, stream};
 use headwater_core::ids::BucketId;
 use headwater_core::wire::headers::Fields;
-use headwater_core::wire::multi::{live, parse_read};
+use headwater_core::wire::multi::{StreamRead, live, parse_read};
 use headwater_core::wire::query::{Live, wants_times};
 use headwater_core::wire::sse::RETRY;
 use http::StatusCode;
@@ -25,11 +25,11 @@ use tokio::time::Instant;
 use self::page::{Entries, Framing, MultiPage};
 use self::reader::Reader;
 use self::source::Source;
-use self::sources::Sources;
 use self::watch::{WaitResult, Watches};
 use super::long_poll;
 use super::sse::{self, Piece};
-use crate::api::Call;
+use crate::api::{App, Call};
+use crate::common::limits::MemoryPermit;
 use crate::common::metrics::{LiveKind, OpenGuard};
 use crate::http::bodies::SizeLimit;
 use crate::http::request::head::check_encoding;
@@ -62,14 +62,7 @@ pub(crate) async fn read(engine: &EngineHandle, call: Call<'_>, bucket: BucketId
     let reads = parse_read(&bucket, &app.bodies.take(body, BODY).await?.bytes, engine.salt())?;
     engine.bucket_must_exist(&bucket).await?;
     let reads = app.permissions(engine, head).reads(reads, check_bucket).await?;
-    let sources = Sources::new(reads.map(|read| Source::new(&app.telemetry, read)).collect());
-    let mut reader = Reader {
-        engine: engine.clone(),
-        app: Arc::clone(app),
-        bucket: bucket.clone(),
-        sources,
-        with_times,
-    };
+    let mut reader = Reader { with_times, ..Reader::new(engine, app, &bucket, reads) };
     if reader.permitted() == 0 {
         Box::pin(engine.count_as_denied(&app.access, head, &bucket)).await?;
     }
@@ -90,6 +83,22 @@ pub(crate) async fn read(engine: &EngineHandle, call: Call<'_>, bucket: BucketId
         Live::LongPoll => follower.long_poll(head).await,
         Live::Sse => follower.events(head).await,
     }
+}
+
+/// Reads those of the streams whose messages are at hand, for the response to another request.
+/// Returns the text `{"streams":[…]}`, and the memory that was reserved for it.
+pub(super) async fn read_at_hand(
+    engine: &EngineHandle,
+    app: &Arc<App>,
+    head: &Head,
+    bucket: &BucketId,
+    reads: Vec<StreamRead>,
+) -> Result<(Bytes, MemoryPermit), Failure> {
+    let reads = app.permissions(engine, head).reads(reads, engine.same_bucket(bucket)).await?;
+    let (mut reader, bytes) = (Reader::new(engine, app, bucket, reads), app.config.read_page_bytes);
+    let page = page::read(&mut reader, Entries::AtHand, Framing::Object, bytes).await?;
+    reader.count_streams(head, page.with_messages).await;
+    Ok((page.text, page.memory))
 }
 
 fn reply(encoders: &Encoders, head: &Head, page: MultiPage) -> Reply {

@@ -2,6 +2,7 @@
 //! requests on subscriptions share.
 
 mod access;
+mod ack_claim;
 pub(crate) mod claim;
 pub(crate) mod create;
 pub(crate) mod keys;
@@ -11,6 +12,7 @@ mod pool;
 mod positions;
 pub(crate) mod show;
 mod token_check;
+mod unsent;
 pub(crate) mod update;
 pub(crate) mod worker;
 
@@ -94,7 +96,7 @@ async fn read_body<T>(
     owner: &OwnerHandle,
     call: &mut Call<'_>,
     name: &SubscriptionName,
-    parse: impl FnOnce(&SubscriptionBody) -> Result<T, Refusal>,
+    parse: impl FnOnce(&SubscriptionBody<'_>) -> Result<T, Refusal>,
 ) -> Result<T, Failure> {
     let check_bucket = owner.handle.same_bucket(name.bucket());
     let taken = call.app.bodies.take(call.body, BODY_MAX).await?;
@@ -112,6 +114,15 @@ async fn or_refuse<T>(owner: &OwnerHandle, result: Result<T, Refusal>) -> Result
     match result {
         Ok(value) => Ok(value),
         refused => Ok(owner.engine.log.after_whole_log(refused).wait().await??),
+    }
+}
+
+/// Lets the pools see all appends that were acknowledged so far, and serves other requests between
+/// the steps.
+async fn settle_changes(owner: &OwnerHandle) {
+    let mut step = owner.engine.settle_changes();
+    while step() {
+        tokio::task::yield_now().await;
     }
 }
 

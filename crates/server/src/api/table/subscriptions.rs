@@ -1,6 +1,8 @@
 //! The routes of subscriptions and their workers.
 
-use headwater_contract::{self as contract, Either, OneOrMoreWakes};
+use headwater_contract::{
+    self as contract, Either, OneOrMoreWakes, WakeResults, WakeResultsWithClaim,
+};
 use headwater_core::access::Action;
 use headwater_core::wire::path;
 
@@ -85,10 +87,10 @@ pub(super) const ROUTES: &[Route] = &[
         .returns::<Either<contract::Lease, contract::PoolWakes>>(),
     post("{subscriptions}/{id}/ack", RouteName::Ack, Permission::ByHandler)
         .owner(Subscription(|owner, call, name, _| Box::pin(worker::ack(owner, call, name))))
-        .docs("Ack", "Acknowledge offsets of claimed wakes, and extend their leases")
+        .docs("Ack", "Acknowledge offsets of claimed wakes, extend their leases, and claim more")
         .body(JSON)
-        .accepts::<Either<contract::Ack, OneOrMoreWakes<contract::LeaseAck>>>()
-        .returns::<Either<contract::AckResult, contract::WakeResults>>(),
+        .accepts::<Either<contract::Ack, contract::LeaseAcks>>()
+        .returns::<Either<contract::AckResult, Either<WakeResults, WakeResultsWithClaim>>>(),
     post("{subscriptions}/{id}/callback", RouteName::Callback, Permission::ByHandler)
         .owner(Subscription(|owner, call, name, _| Box::pin(worker::callback(owner, call, name))))
         .docs("Callback", "Acknowledge offsets of a webhook")
@@ -100,7 +102,7 @@ pub(super) const ROUTES: &[Route] = &[
         .docs("Release", "Give up a lease")
         .body(JSON)
         .accepts::<Either<contract::Release, OneOrMoreWakes<contract::LeaseRelease>>>()
-        .returns::<contract::WakeResults>()
+        .returns::<WakeResults>()
         .success(&[(200, Some(JSON)), (204, None)]),
     get(path::JWKS, RouteName::Jwks, Permission::Public)
         .owner(Server(|owner, _| Box::pin(subscription::keys::get(owner))))

@@ -20,6 +20,9 @@ pub(crate) const SMALL_BYTES: u64 = 16 * 1024;
 /// The size of the buffers into which storage reads files, even if only a part is sent.
 const BUFFER_BYTES: u64 = 384 * 1024;
 
+/// While an event is made, its memory is at most this many times the size of its messages.
+const EVENT_COPIES: u64 = 3;
+
 tokio::task_local! {
     /// The permit for the data that the current read will return.
     static UNFILLED: Cell<MemoryPermit>;
@@ -53,7 +56,16 @@ impl ResponseMemory {
         if bytes <= SMALL_BYTES {
             return MemoryPermit::default();
         }
-        self.take(tenant, bytes.saturating_mul(3)).await
+        self.take(tenant, bytes.saturating_mul(EVENT_COPIES)).await
+    }
+
+    /// Like [`Self::for_event`], but `None` instead of a wait.
+    pub(crate) fn for_event_now(&self, tenant: Tenant, bytes: u64) -> Option<MemoryPermit> {
+        if bytes <= SMALL_BYTES {
+            return Some(MemoryPermit::default());
+        }
+        let permit = self.0.take(tenant, bytes.saturating_mul(EVENT_COPIES))?;
+        Some(MemoryPermit(Some(permit)))
     }
 
     async fn take(&self, tenant: Tenant, bytes: u64) -> MemoryPermit {

@@ -41,6 +41,21 @@ impl Head {
         self.target()?.bucket()
     }
 
+    /// Whether the response can have wakes, which the handler releases if the client has left.
+    #[inline]
+    pub(crate) fn may_claim(&self) -> bool {
+        matches!(self.target, Ok(Target::Subscription { link: None, .. }))
+            && self.method == Method::POST
+            && matches!(self.uri.path().rsplit('/').next(), Some("claim" | "ack"))
+    }
+
+    /// The same head, with one more extension.
+    pub(crate) fn with_extension(&self, value: impl Clone + Send + Sync + 'static) -> Self {
+        let mut parts = self.parts.clone();
+        parts.extensions.insert(value);
+        Self::new(parts)
+    }
+
     /// Like [`Self::bucket`], but `None` for the base surface.
     pub(crate) fn bucket_id(&self) -> Option<BucketId> {
         BucketId::parse(self.bucket()?).ok()
@@ -79,16 +94,9 @@ pub(crate) fn is_read(method: &Method, uri: &Uri) -> bool {
     is_get(method) || is_multi_read(method, uri)
 }
 
-/// Whether a request waits for new data, if it is valid.
+/// Whether a read waits for new data, if it is valid.
 pub(crate) fn is_live_read(method: &Method, uri: &Uri) -> bool {
-    (query::is_live(uri.query()) && (method == Method::GET || is_multi_read(method, uri)))
-        || is_claim(method, uri)
-}
-
-fn is_claim(method: &Method, uri: &Uri) -> bool {
-    let is_of_subscription =
-        |path: &str| matches!(path::parse(path), Ok(Target::Subscription { link: None, .. }));
-    uri.path().ends_with("/claim") && method == Method::POST && is_of_subscription(uri.path())
+    query::is_live(uri.query()) && (method == Method::GET || is_multi_read(method, uri))
 }
 
 fn is_multi_read(method: &Method, uri: &Uri) -> bool {

@@ -199,6 +199,13 @@ impl EngineHandle {
         if offset == metadata.retained {
             return Ok(Some(metadata.first));
         }
+        // A reader that keeps up is at the start of a recent append, and needs no other thread.
+        if let Via::Local(local) = &self.0
+            && offset < metadata.tail
+            && let Some(record) = local.engine.log.recent_record_at(metadata, offset)
+        {
+            return Ok(Some(record));
+        }
         Ok(self
             .find_boundary(metadata, Location::Offset(offset))
             .await?

@@ -1,9 +1,11 @@
 //! Pools (`protocol.md` §25.9). This file has what their tests share.
 
+mod ack_claims;
 mod claims;
 mod creation;
 mod credentials;
 mod failures;
+mod first_messages;
 mod heartbeats;
 mod links;
 mod order;
@@ -107,6 +109,11 @@ fn ack_body(wake: &Value, at: Option<u64>, done: bool) -> Value {
 
 fn ack(wake: &Value, at: Option<u64>, done: bool) -> Request {
     SUB.post("ack", &ack_body(wake, at, done))
+}
+
+/// An ack with these bodies that also claims.
+fn ack_and_claim(bodies: &[Value], limit: usize) -> Request {
+    SUB.post("ack", &json!({ "wakes": bodies, "claim": { "worker": "next", "limit": limit } }))
 }
 
 fn heartbeat(wake: &Value) -> Request {

@@ -11,7 +11,7 @@ use crate::ask::{Body, Entry, Unread};
 /// An object whose members keep their text.
 type Object<'a> = BTreeMap<&'a str, &'a RawValue>;
 
-pub(super) fn check(body: &[u8], wanted: &[Entry], page_bytes: u64) -> Result<(), String> {
+pub(crate) fn check(body: &[u8], wanted: &[Entry], page_bytes: u64) -> Result<(), String> {
     let parsed: Result<BTreeMap<&str, Vec<Object<'_>>>, _> = serde_json::from_slice(body);
     let entries = parsed.map_err(|error| error.to_string())?.remove("streams").unwrap_or_default();
     if entries.len() != wanted.len() {

@@ -68,7 +68,8 @@ fn replace_stream(model: &Model, key: &Key) -> Ask {
     Ask { method: "PUT", body: b"new".to_vec(), ..Ask::of_key(key) }
 }
 
-/// An ack or a release of distinct wakes. A request for one wake may have its token.
+/// An ack or a release of distinct wakes. A request for one wake may have its token, and one
+/// with a list may claim.
 fn acknowledge(rng: &mut Rng<'_>, model: &Model, scope: &Scope, id: &str, wakes: &[&Value]) -> Ask {
     let verb = if rng.one_in(6) { "release" } else { "ack" };
     let body_of = |wake: &&Value| match verb {
@@ -77,7 +78,7 @@ fn acknowledge(rng: &mut Rng<'_>, model: &Model, scope: &Scope, id: &str, wakes:
     };
     let mut bodies: Vec<_> = wakes.iter().map(body_of).collect();
     let request = |body: &Value| scope.request("POST", &format!("{id}/{verb}"), body);
-    match rng.below(3) {
+    match rng.below(4) {
         0 if wakes.len() == 1 => request(&bodies[0]),
         1 => {
             let (mut body, wake) = (bodies.swap_remove(0), wakes[0]);
@@ -89,6 +90,10 @@ fn acknowledge(rng: &mut Rng<'_>, model: &Model, scope: &Scope, id: &str, wakes:
             let mut ask = request(&body);
             head(&mut ask, "Authorization", format!("Bearer {}", text(&wake["token"])));
             ask
+        }
+        2 => {
+            let (worker, limit) = (rng.pick(&["x", "y"]), rng.pick(&[1, 1, 1, 2, 2, 5, 5, 500, 0]));
+            request(&json!({ "wakes": bodies, "claim": { "worker": worker, "limit": limit } }))
         }
         _ => request(&json!({ "wakes": bodies })),
     }

@@ -6,8 +6,10 @@ use std::collections::BTreeMap;
 
 use serde_json::{Value, json};
 
-use super::{Answer, Key, Model, PAGE_BYTES, Settings, frames};
-use crate::ask::{ANY, Ask, Body, Expect, Surface, Unread};
+use super::{Answer, Key, Model, PAGE_BYTES, Settings, frames, offset};
+use crate::ask::{ANY, Ask, Body, Entry, Expect, Surface, Unread};
+use crate::check;
+use crate::json::{elements, text};
 
 /// The members of a result, each with its header in the response to a single append.
 const MEMBERS: [(&str, &str); 8] = [
@@ -146,15 +148,41 @@ impl Model {
         let (request, mut entries) = (parse(ask).0, Vec::new());
         for (name, offset) in request["streams"].as_object().into_iter().flatten() {
             let key = key_in(ask, &name.as_str().into());
-            let mut single = Ask::of_key(&key);
-            single.query.push(("offset", offset.as_str().unwrap_or_default().to_owned()));
-            let entry = match self.read(&single, &key) {
-                Ok(_page) => Ok(self.unread(&single, &key, ask.param("times").is_some())),
-                Err(refusal) => Err(refusal.body),
-            };
-            entries.push((name.clone(), entry));
+            entries.push(self.read_entry(&key, name, text(offset), ask.param("times").is_some()));
         }
         Expect { body: Body::Entries(entries, PAGE_BYTES), ..Expect::json(200, Value::Null) }
+    }
+
+    /// Checks the member `streams` in the response to an ack with a claim. It has the first
+    /// attempts without a gap that fit into a page. On a busy machine, the server may omit any.
+    pub(super) fn learn_first_messages(
+        &mut self,
+        bucket: &str,
+        response: &Value,
+        response_text: &[u8],
+    ) -> Result<(), String> {
+        let (mut room, mut entries) = (PAGE_BYTES, Vec::new());
+        for wake in elements(&response["wakes"]).filter(|wake| wake["attempt"] == 1) {
+            let link = &wake["streams"][0];
+            let [from, tail] = ["acked_offset", "tail_offset"]
+                .map(|member| text(&link[member]).parse::<u64>().unwrap_or(0));
+            if link["discarded"].is_null() && tail - from <= room {
+                room -= tail - from;
+                let name = text(&link["path"]);
+                let key = (bucket.to_owned(), name.to_owned());
+                entries.push(self.read_entry(&key, name, &offset(from), false));
+            }
+        }
+        entries.retain(|(name, _)| elements(&response["streams"]).any(|it| it["stream"] == *name));
+        self.coverage.count("pool: ack returns first messages", !entries.is_empty());
+        check::entries::check(response_text, &entries, PAGE_BYTES)
+    }
+
+    fn read_entry(&mut self, key: &Key, name: &str, offset: &str, with_times: bool) -> Entry {
+        let mut single = Ask::of_key(key);
+        single.query.push(("offset", offset.to_owned()));
+        let unread = self.read(&single, key).map(|_page| self.unread(&single, key, with_times));
+        (name.to_owned(), unread.map_err(|refusal| refusal.body))
     }
 
     /// What a stream has from the offset of a read that succeeds.

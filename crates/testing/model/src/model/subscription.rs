@@ -205,16 +205,24 @@ impl Model {
         if !found.is_pool() {
             return found.learn(body);
         }
-        if verb != "claim" {
-            return found.check_pool_entry(&body, &live);
-        }
-        let claim = serde_json::from_slice(&ask.body).unwrap_or_default();
+        let request: Value = serde_json::from_slice(&ask.body).unwrap_or_default();
+        let claim = match verb {
+            "claim" => &request,
+            "ack" if request["claim"].is_object() => &request["claim"],
+            _ => return found.check_pool_entry(&body, &live),
+        };
+        let is_acknowledged = |wake: &Value| {
+            let mut acks = elements(&request["wakes"]).flat_map(|it| elements(&it["acks"]));
+            acks.any(|ack| ack["stream"] == wake["streams"][0]["path"])
+        };
+        let takes_own = elements(&body["wakes"]).any(is_acknowledged);
+        self.coverage.count("pool: ack claims its own stream", takes_own);
         self.wakes.extend(elements(&body["wakes"]).map(|wake| SentWake {
             pool_id: key.1.clone(),
             pool_number: found.pool.number,
             json: wake.clone(),
         }));
-        found.learn_claim((&claim, &body["wakes"]), &live, self.now, &mut self.coverage)
+        found.learn_claim((claim, &body["wakes"]), &live, self.now, &mut self.coverage)
     }
 
     /// The lowest cursor on a stream, and its subscription.

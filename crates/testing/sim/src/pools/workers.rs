@@ -5,13 +5,13 @@ use std::sync::Arc;
 
 use headwater_core::ids::Offset;
 use headwater_core::refusal::{Refusal, SubscriptionRefusal};
-use headwater_core::subscription::{Ack, Position, TurnFailure, Update};
+use headwater_core::subscription::{Ack, PoolClaim, Position, TurnFailure, Update};
 use headwater_core::values::Tail;
-use headwater_engine::{Acknowledged, Durable, DurableResult, PoolWake};
+use headwater_engine::{AckedLeases, Acknowledged, Durable, DurableResult, PoolWake};
 
 use super::Bug;
 use super::history::Wake;
-use super::stored::pool_name;
+use super::stored::{bucket, pool_name};
 use super::term::{Allowed, End, Term, when_durable};
 use super::writes::MESSAGE_BYTES;
 use crate::oracle::subscription::equal;
@@ -51,6 +51,15 @@ impl Verdict {
     }
 }
 
+/// A claim, and what the pool had before it.
+struct BeforeClaim {
+    claim: PoolClaim,
+    /// The newest generation of a lease.
+    generation: u64,
+    /// The claim must get at least this many wakes.
+    fewest: usize,
+}
+
 impl Term {
     /// Sends a random request.
     pub(crate) fn step(&mut self) -> Check {
@@ -84,19 +93,11 @@ impl Term {
     }
 
     fn claim(&mut self) -> Check {
-        let is_settled = !self.rng.one_in(4) && self.settle()?;
-        let (subscriptions, limit) =
-            (Arc::clone(&self.engine.subscriptions), self.rng.index(3) + 1);
-        let Ok(claim) = subscriptions.begin_claim(&pool_name()) else {
+        let (subscriptions, before) = (Arc::clone(&self.engine.subscriptions), self.new_claim()?);
+        let Ok(waiting) = subscriptions.begin_claim(&pool_name()) else {
             return violation!("a claim does not find the pool");
         };
-        let before = self.stored.pool.as_ref().map(|pool| (pool.generation, pool.is_paused));
-        let (generation, is_paused) = before.unwrap_or_default();
-        let stalls = self.stalls.clone();
-        // Streams whose leases expire during the claim are too late for it.
-        let ready = self.ready.len();
-        let claimed = subscriptions.claim_streams(&claim, "worker", limit);
-        self.trace.line(format_args!("claim of {limit}"));
+        let claimed = subscriptions.claim_streams(&waiting, &before.claim);
         self.check_log(&Allowed::changes())?;
         let (wakes, durable) = match claimed.map(|it| it.map(DurableResult::into_parts)) {
             Ok(Some((Ok(wakes), durable))) => (wakes, durable),
@@ -105,20 +106,7 @@ impl Term {
             Ok(None) => (Vec::new(), Durable::Now),
             Err(error) => return self.note_error(&error),
         };
-        let begun = self.stored.leases().filter(|lease| lease.generation > generation).count();
-        let fewest = if is_settled && !is_paused { ready.min(limit) } else { 0 };
-        if wakes.len() != begun || !(fewest..=limit).contains(&begun) {
-            return violation!("a claim of {limit} gets {wakes:?}, with {ready} ready streams");
-        }
-        if is_paused && ready > 0 {
-            self.count("claim: waits while paused");
-        }
-        let check = |wake: PoolWake| {
-            let stream = self.stored.running(&wake.lease).map(|lease| lease.tail.stream);
-            let stalls = stream.and_then(|id| stalls.get(&id)).copied().unwrap_or(0);
-            self.check_wake(wake, stalls + 1)
-        };
-        let wakes = wakes.into_iter().map(check).collect::<Check<Vec<_>>>()?;
+        let wakes = self.check_wakes(&before, wakes)?;
         if !wakes.is_empty() {
             let durable =
                 if self.bug == Some(Bug::WakeBeforeDurable) { Durable::Now } else { durable };
@@ -127,11 +115,37 @@ impl Term {
         Ok(())
     }
 
-    fn check_wake(&self, got: PoolWake, attempt: u64) -> Check<Wake> {
+    fn new_claim(&mut self) -> Check<BeforeClaim> {
+        let is_settled = !self.rng.one_in(4) && self.settle()?;
+        let claim = PoolClaim { worker: "worker".into(), limit: self.rng.index(3) + 1 };
+        self.trace.line(format_args!("claim of {}", claim.limit));
+        let pool = self.stored.pool.as_ref().map(|pool| (pool.generation, pool.is_paused));
+        let (generation, is_paused) = pool.unwrap_or_default();
+        // Streams whose leases expire during the claim are too late for it.
+        let ready = self.ready.len();
+        if is_paused && ready > 0 {
+            self.count("claim: waits while paused");
+        }
+        let fewest = if is_settled && !is_paused { ready.min(claim.limit) } else { 0 };
+        Ok(BeforeClaim { claim, generation, fewest })
+    }
+
+    /// Checks the wakes of a claim against the log, which was checked already.
+    fn check_wakes(&self, before: &BeforeClaim, wakes: Vec<PoolWake>) -> Check<Vec<Wake>> {
+        let BeforeClaim { claim, generation, fewest } = before;
+        let begun = self.stored.leases().filter(|lease| lease.generation > *generation).count();
+        if wakes.len() != begun || !(*fewest..=claim.limit).contains(&begun) {
+            return violation!("{claim:?} gets {wakes:?}, and should get at least {fewest}");
+        }
+        wakes.into_iter().map(|wake| self.check_wake(wake)).collect()
+    }
+
+    fn check_wake(&self, got: PoolWake) -> Check<Wake> {
         let (Some(lease), [link]) = (self.stored.running(&got.lease), &got.wake.links[..]) else {
             return violation!("{got:?} is not a lease of the log");
         };
         let Tail { name, stream, offset } = &lease.tail;
+        let attempt = self.stalls.get(stream).copied().unwrap_or(0) + 1;
         equal(
             "a wake",
             &(&link.name, link.stream, link.acked, link.tail, &got.wake.fence, got.attempt),
@@ -191,18 +205,21 @@ impl Term {
     }
 
     fn acknowledge(&mut self, verb: Verb, wakes: &[Wake], acks: &[Ack<Position>]) -> Check {
+        let claims = verb == Verb::Ack && self.rng.one_in(2);
+        let before = claims.then(|| self.new_claim()).transpose()?;
         let expected: Vec<_> =
             wakes.iter().zip(acks).map(|(it, ack)| self.expect(it, ack)).collect();
         self.trace.line(format_args!("{verb:?} of {acks:?}: {expected:?}"));
         let subscriptions = &self.engine.subscriptions;
         let is_lost = verb == Verb::Heartbeat && self.bug == Some(Bug::HeartbeatIgnored);
+        let claim = before.as_ref().map(|before| &before.claim);
         let submitted = match verb {
             _ if is_lost => return self.note_acks(verb, wakes, acks, &expected),
             Verb::Release => subscriptions.release_leases(&pool_name(), acks),
-            _ => subscriptions.acknowledge_leases(&pool_name(), acks),
+            _ => subscriptions.acknowledge_leases(&pool_name(), acks, claim),
         };
-        let (results, durable) = match submitted.map(DurableResult::into_parts) {
-            Ok((Ok(results), durable)) => (results, durable),
+        let (acked, durable) = match submitted.map(DurableResult::into_parts) {
+            Ok((Ok(acked), durable)) => (acked, durable),
             Ok((Err(refusal), _)) if refusal.is_of_placement() => {
                 self.count("split: an ack is refused");
                 return self.check_log(&Allowed::default());
@@ -213,9 +230,21 @@ impl Term {
             }
             Err(error) => return self.note_error(&error),
         };
+        let AckedLeases { results, wakes: claimed } = acked;
         equal("the results", &results.iter().map(Verdict::of).collect(), &expected)?;
         self.note_acks(verb, wakes, acks, &expected)?;
-        self.reply_with(when_durable(Ok(()), durable), Vec::new());
+        // A split refuses only the claim if the acks change nothing.
+        let bucket = bucket();
+        let is_refused =
+            claimed.is_empty() && self.engine.check_bucket(|| Some(bucket.as_str())).is_err();
+        let claimed = match before.filter(|_| !is_refused) {
+            Some(before) => self.check_wakes(&before, claimed)?,
+            None => Vec::new(),
+        };
+        if claimed.iter().any(|new| wakes.iter().any(|old| old.stream == new.stream)) {
+            self.count("ack: claims its own stream");
+        }
+        self.reply_with(when_durable(Ok(()), durable), claimed);
         Ok(())
     }
 

@@ -36,6 +36,10 @@ use crate::node::engine_handle::lookup::Collected;
 /// If storage finishes no stream for this long, a page leaves without the remaining ones.
 const STALL_MAX: Duration = Duration::from_millis(500);
 
+/// How long a page of [`Entries::AtHand`] waits for storage: once to find its messages, and once to
+/// read them.
+const AT_HAND_WAIT_MAX: Duration = Duration::from_millis(150);
+
 /// About how many bytes an entry has besides its messages.
 const ENTRY_BYTES: u64 = 256;
 
@@ -56,6 +60,9 @@ pub(super) enum Entries {
     All,
     /// Those of which the client lacks something.
     Changed,
+    /// Those whose messages are at hand. The page waits for no memory, and only briefly for
+    /// storage.
+    AtHand,
 }
 
 /// The form of a page's text.
@@ -145,7 +152,11 @@ pub(super) async fn read(
     side_by_side(plans, which).await;
     postpone_long_messages(&mut entries, page_bytes);
     let bytes = entries.iter().map(|entry| ENTRY_BYTES + entry.text_bytes()).sum();
-    let memory = app.budgets.room_for_event(engine.tenant(bucket.as_str()), bytes).await?;
+    let tenant = engine.tenant(bucket.as_str());
+    let memory = match which {
+        Entries::AtHand => app.budgets.room_for_event_now(tenant, bytes)?,
+        _ => app.budgets.room_for_event(tenant, bytes).await?,
+    };
     let with_messages = entries.iter_mut().filter(|entry| entry.text_bytes() > 0);
     side_by_side(with_messages.map(|entry| entry.collect(engine, telemetry)), which).await;
     // All at once, so that the renewals share a commit.
@@ -160,8 +171,7 @@ pub(super) async fn read(
     let has_temporary_failure = entries
         .iter()
         .any(|entry| matches!(&entry.found, Found::Failure(it) if it["status"] == 503));
-    let written: Vec<&Entry<'_>> =
-        entries.iter().filter(|entry| which != Entries::Changed || entry.is_change()).collect();
+    let written: Vec<&Entry<'_>> = entries.iter().filter(|entry| entry.is_among(which)).collect();
     let has_entries = !written.is_empty();
     let parts = written.iter().map(|entry| (*entry, entry.all_messages()));
     let whole = object(engine, parts, usize::try_from(bytes).unwrap_or(0));
@@ -206,7 +216,7 @@ fn side_by_side<F: Future<Output = bool>>(
 ) -> impl Future<Output = ()> {
     match (all.next(), all.next()) {
         // A live page usually has one stream, which needs no queue.
-        (Some(only), None) if which != Entries::Plain => {
+        (Some(only), None) if matches!(which, Entries::All | Entries::Changed) => {
             Either::Left(tokio::time::timeout(STALL_MAX, only).map(drop))
         }
         (first, second) => {
@@ -217,6 +227,10 @@ fn side_by_side<F: Future<Output = bool>>(
 }
 
 async fn finish_reads(mut reads: FuturesUnordered<impl Future<Output = bool>>, which: Entries) {
+    if which == Entries::AtHand {
+        let _are_slow = tokio::time::timeout(AT_HAND_WAIT_MAX, reads.count()).await.is_err();
+        return;
+    }
     let mut may_leave = which != Entries::Plain;
     while !reads.is_empty() {
         match tokio::time::timeout(STALL_MAX, reads.next()).await {
@@ -329,9 +343,15 @@ impl Entry<'_> {
         }
     }
 
-    /// Whether the entry differs from the last one of its stream.
-    fn is_change(&self) -> bool {
-        self.is_news() || (self.source.is_new() && !matches!(self.found, Found::Missing))
+    /// Whether a page of these entries has this one.
+    fn is_among(&self, which: Entries) -> bool {
+        match which {
+            Entries::Plain | Entries::All => true,
+            Entries::Changed => {
+                self.is_news() || (self.source.is_new() && !matches!(self.found, Found::Missing))
+            }
+            Entries::AtHand => self.text_bytes() > 0,
+        }
     }
 
     /// Finds the messages that fit into `share` bytes, or the next one. Tiny messages are several

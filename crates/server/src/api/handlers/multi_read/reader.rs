@@ -5,11 +5,13 @@ use std::sync::Arc;
 use headwater_core::ids::BucketId;
 use headwater_uplink::wire::Tokens;
 
+use super::source::Source;
 use super::sources::Sources;
 use crate::api::App;
 use crate::common::metrics::busiest::Traffic;
 use crate::http::Head;
 use crate::node::EngineHandle;
+use crate::node::permissions::CheckedRead;
 
 /// The streams of a response, and what reads them.
 pub(super) struct Reader {
@@ -22,6 +24,22 @@ pub(super) struct Reader {
 }
 
 impl Reader {
+    /// A reader whose entries have no times.
+    pub(super) fn new(
+        engine: &EngineHandle,
+        app: &Arc<App>,
+        bucket: &BucketId,
+        reads: impl Iterator<Item = CheckedRead>,
+    ) -> Self {
+        Self {
+            engine: engine.clone(),
+            app: Arc::clone(app),
+            bucket: bucket.clone(),
+            sources: Sources::new(reads.map(|read| Source::new(&app.telemetry, read)).collect()),
+            with_times: false,
+        }
+    }
+
     /// The number of streams that were not denied. Only valid before the first page.
     pub(super) fn permitted(&self) -> usize {
         self.sources.iter().filter(|source| source.is_new()).count()

@@ -1,20 +1,25 @@
 //! The acks and releases of a pool's workers (`protocol.md` §25.9). Each needs the token of its
 //! wake, or a credential that may claim. One request can have many.
 
+use std::sync::Arc;
+
 use headwater_contract::{AckResult, WakeResult, WakeResults};
 use headwater_core::ids::{Offset, StreamName, SubscriptionName};
+use headwater_core::invalid::{Invalid, code};
 use headwater_core::refusal::{Refusal, SubscriptionRefusal};
-use headwater_core::subscription::Ack;
+use headwater_core::subscription::{Ack, Position};
 use headwater_core::wire::subscription::WakeBodies;
-use headwater_engine::{Acknowledged, wait_for_disk};
+use headwater_engine::{AckedLeases, Acknowledged, wait_for_disk};
 use http::StatusCode;
 
 use super::access::visible_subscription;
 use super::permissions::SubscriberPermissions;
 use super::positions::{locate_all, refuse_acks_in_release, without_replaced};
 use super::token_check::{bearer_of, check_fence, verify_token};
-use super::{or_refuse, read_body};
+use super::unsent::Unsent;
+use super::{ack_claim, or_refuse, read_body, settle_changes};
 use crate::api::{App, Call};
+use crate::auth::Principal;
 use crate::common::limits::RateLimited;
 use crate::http::access::admission::{Admission, Admitted};
 use crate::http::access::permission::Permission;
@@ -37,32 +42,62 @@ pub(super) async fn ack(
     name: &SubscriptionName,
     above_rate: Option<RateLimited>,
 ) -> HandlerResult {
+    let Call { app, head, .. } = call;
+    let check_bucket = owner.handle.same_bucket(name.bucket());
     let read = async {
-        let generation = authorize(owner, call.app, call.head, name).await?;
+        let sender = authorize(owner, app, head, name).await?;
         let bodies = read_body(owner, &mut call, name, |body| body.pool_acks(name)).await?;
-        check_fences(generation, &bodies).map(|()| bodies)
+        sender.check(&bodies).map(|()| (sender, bodies))
     };
     let read = read.await;
-    if let Some(limited) = above_rate.filter(|_| !read.as_ref().is_ok_and(WakeBodies::is_heartbeat))
-    {
+    let is_heartbeat = || read.as_ref().is_ok_and(|(_, bodies)| bodies.is_heartbeat());
+    if let Some(limited) = above_rate.filter(|_| !is_heartbeat()) {
         return Err(limited.into());
     }
-    let WakeBodies { acks, incarnations, is_list } = read?;
+    let (sender, WakeBodies { acks, incarnations, is_list, claim }) = read?;
+    let has_claim = claim.is_some();
+    let identified = sender.principal().filter(|_| has_claim).map(|it| head.with_extension(it));
+    let head = identified.as_ref().unwrap_or(head);
+    let (acks, replaced) = locate(owner, name, acks, incarnations).await?;
+    let claim = claim.filter(|_| ack_claim::is_within_bucket_rate(owner, app, head));
+    if claim.is_some() {
+        settle_changes(owner).await;
+    }
+    let acknowledge = || {
+        let claim = claim.as_ref().filter(|_| check_bucket().is_ok());
+        owner.engine.subscriptions.acknowledge_leases(name, &acks, claim)
+    };
+    let (acked, durable) = wait_for_disk(acknowledge).await?.into_parts();
+    let acked =
+        acked.map(|AckedLeases { results, wakes }| (results, Unsent { owner, pool: name, wakes }));
+    durable.await?;
+    let (results, unsent) = acked?;
+    let results = results.into_iter().zip(replaced).map(|(result, replaced)| {
+        let Acknowledged { next_wake, skipped } = result?;
+        let skipped = replaced.iter().chain(&skipped).map(|it| it.local().to_owned()).collect();
+        Ok(AckResult { ok: true, next_wake, skipped })
+    });
+    if has_claim {
+        return Ok(ack_claim::reply(app, head, &listed(results, StatusCode::OK), unsent).await);
+    }
+    reply(results, is_list, StatusCode::OK)
+}
+
+/// The acks with their positions, and for each the streams that were replaced by another
+/// incarnation.
+async fn locate(
+    owner: &OwnerHandle,
+    name: &SubscriptionName,
+    acks: Vec<Ack>,
+    incarnations: Vec<Option<String>>,
+) -> Result<(Vec<Ack<Position>>, Vec<Vec<StreamName>>), Failure> {
     let prepared = owner.engine.subscriptions.prepare_ack(name, &all_offsets(&acks));
     let mut positions = locate_all(owner, name, prepared).await?.into_iter().zip(incarnations);
     let located = acks.into_iter().map(|Ack { fence, offsets, done, failure }| {
         let (offsets, replaced) = without_replaced(owner, positions.by_ref().take(offsets.len()));
         (Ack { fence, offsets, done, failure }, replaced)
     });
-    let (acks, replaced): (Vec<_>, Vec<_>) = located.unzip();
-    let acknowledge = || owner.engine.subscriptions.acknowledge_leases(name, &acks);
-    let results = wait_for_disk(acknowledge).await?.wait().await??;
-    let results = results.into_iter().zip(replaced).map(|(result, replaced)| {
-        let Acknowledged { next_wake, skipped } = result?;
-        let skipped = replaced.iter().chain(&skipped).map(|it| it.local().to_owned()).collect();
-        Ok(AckResult { ok: true, next_wake, skipped })
-    });
-    reply(results, is_list, StatusCode::OK)
+    Ok(located.unzip())
 }
 
 /// `POST {subscriptions}/{id}/release`.
@@ -71,29 +106,52 @@ pub(super) async fn release(
     mut call: Call<'_>,
     name: &SubscriptionName,
 ) -> HandlerResult {
-    let generation = authorize(owner, call.app, call.head, name).await?;
+    let sender = authorize(owner, call.app, call.head, name).await?;
     let bodies = read_body(owner, &mut call, name, |body| body.pool_releases(name)).await?;
-    check_fences(generation, &bodies)?;
+    sender.check(&bodies)?;
     refuse_acks_in_release(owner, name, &all_offsets(&bodies.acks)).await?;
     let end = |ack: Ack| Ack::new(ack.fence, Vec::new(), true);
     let releases: Vec<_> = bodies.acks.into_iter().map(end).collect();
     let release = || owner.engine.subscriptions.release_leases(name, &releases);
-    let results = wait_for_disk(release).await?.wait().await??;
-    let results = results.into_iter().map(|result| {
+    let released = wait_for_disk(release).await?.wait().await??;
+    let results = released.results.into_iter().map(|result| {
         Ok(AckResult { ok: true, next_wake: result?.next_wake, skipped: Vec::new() })
     });
     reply(results, bodies.is_list, StatusCode::NO_CONTENT)
 }
 
-/// Returns the generation of the request's token, or `None` if it may act on all wakes.
+/// Who has sent an ack or a release.
+enum Sender {
+    /// It has the token of the wake with this generation.
+    Wake(u64),
+    /// It may claim, and so act on all wakes. Without authentication, it has no principal.
+    Worker(Option<Arc<Principal>>),
+}
+
+impl Sender {
+    /// Checks that a token is sent only for its own wake.
+    fn check(&self, bodies: &WakeBodies) -> Result<(), Failure> {
+        let Self::Wake(generation) = *self else { return Ok(()) };
+        if bodies.claim.is_some() {
+            let detail = "the token of a wake cannot claim: send the credential of the worker";
+            return Err(Invalid::new(code::INVALID_REQUEST, detail).into());
+        }
+        Ok(bodies.acks.iter().try_for_each(|ack| check_fence(generation, &ack.fence))?)
+    }
+
+    fn principal(self) -> Option<Arc<Principal>> {
+        if let Self::Worker(principal) = self { principal } else { None }
+    }
+}
+
 async fn authorize(
     owner: &OwnerHandle,
     app: &App,
     head: &Head,
     name: &SubscriptionName,
-) -> Result<Option<u64>, Failure> {
+) -> Result<Sender, Failure> {
     if token::is_token(bearer_of(head)) {
-        return verify_token(owner, &app.access, head, name, false).await.map(Some);
+        return verify_token(owner, &app.access, head, name, false).await.map(Sender::Wake);
     }
     // The request has its permit, and a live read takes none.
     let (target, permission) = (head.valid_target()?, Permission::Subscribe);
@@ -113,13 +171,8 @@ async fn authorize(
         Err(unchecked) => return Err(unchecked),
     };
     let permissions = SubscriberPermissions::of_sender(app, sender.as_deref());
-    visible_subscription(owner, permissions, name).await.map(|_| None)
-}
-
-/// Checks that a token is sent only for its own wake.
-fn check_fences(generation: Option<u64>, bodies: &WakeBodies) -> Result<(), Failure> {
-    let Some(generation) = generation else { return Ok(()) };
-    Ok(bodies.acks.iter().try_for_each(|ack| check_fence(generation, &ack.fence))?)
+    visible_subscription(owner, permissions, name).await?;
+    Ok(Sender::Worker(sender))
 }
 
 fn all_offsets(acks: &[Ack]) -> Vec<(StreamName, Offset)> {
@@ -142,6 +195,14 @@ fn reply(
             respond::status(success)
         });
     }
+    Ok(respond::json_in_order(StatusCode::OK, &WakeResults { results: listed(results, success) }))
+}
+
+/// The member `results`. A success has the status `success`.
+fn listed(
+    results: impl Iterator<Item = Result<AckResult, Refusal>>,
+    success: StatusCode,
+) -> Vec<WakeResult> {
     let results = results.map(|result| match result {
         Ok(result) => WakeResult { status: success.as_u16(), result, code: None, detail: None },
         Err(refusal) => WakeResult {
@@ -151,5 +212,5 @@ fn reply(
             detail: Some(refusal.to_string()),
         },
     });
-    Ok(respond::json(StatusCode::OK, &WakeResults { results: results.collect() }))
+    results.collect()
 }

@@ -3,7 +3,6 @@
 use headwater_core::ids::SubscriptionName;
 use headwater_core::refusal::{Refusal, SubscriptionRefusal};
 use headwater_core::wire::query::ListingQuery;
-use headwater_core::wire::subscription::SubscriptionBody;
 use headwater_engine::wait_for_disk;
 use http::StatusCode;
 
@@ -24,7 +23,7 @@ pub(crate) async fn update(
 ) -> HandlerResult {
     let Call { app, head, .. } = call;
     let permissions = SubscriberPermissions::of(app, head);
-    let update = read_body(owner, &mut call, &name, SubscriptionBody::update).await?;
+    let update = read_body(owner, &mut call, &name, |body| body.update()).await?;
     visible_subscription(owner, permissions, &name).await?;
     if let Some(url) = &update.url {
         app.config.webhook_policy().check(url).map_err(SubscriptionRefusal::UrlRejected)?;

@@ -4,7 +4,6 @@ use headwater_contract::AckResult;
 use headwater_core::ids::SubscriptionName;
 use headwater_core::invalid::{Invalid, code};
 use headwater_core::subscription::Ack;
-use headwater_core::wire::subscription::SubscriptionBody;
 use headwater_engine::wait_for_disk;
 use http::StatusCode;
 
@@ -79,7 +78,7 @@ pub(crate) async fn release(
         return Box::pin(pool::release(owner, call, &name)).await;
     }
     let generation = verify_token(owner, &call.app.access, call.head, &name, false).await?;
-    let (fence, acks) = read_body(owner, &mut call, &name, SubscriptionBody::release).await?;
+    let (fence, acks) = read_body(owner, &mut call, &name, |body| body.release()).await?;
     check_fence(generation, &fence)?;
     refuse_acks_in_release(owner, &name, &acks).await?;
     let release = || owner.engine.subscriptions.release(&name, fence.clone());

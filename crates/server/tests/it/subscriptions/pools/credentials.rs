@@ -4,8 +4,8 @@ use headwater_engine::clock::ManualClock;
 use serde_json::{Value, json};
 
 use super::{
-    SUB, WAITING, ack, ack_body, claim, config, heartbeat, leased, pending, release, server_with,
-    wakes,
+    SUB, WAITING, ack, ack_and_claim, ack_body, claim, config, heartbeat, leased, pending, release,
+    server_with, wakes,
 };
 use crate::auth::{ROOT, bearer, key, rules, stream, token};
 use crate::clock::{MINUTE, SECOND};
@@ -134,4 +134,73 @@ fn only_a_credential_that_may_claim_learns_that_the_pool_was_deleted() {
             server.send(bearer(request.clone(), credential)).problem(401, "TOKEN_INVALID");
         }
     }
+}
+
+#[test]
+fn only_a_credential_that_may_read_all_streams_gets_wakes_and_messages_from_an_ack() {
+    let (server, _) = with_auth();
+    let key = key(&server, &WORKER);
+    let first = claim_new(&server, "in.a", token_of(&key));
+    stream(&server, "/demo/in.b");
+    let request = ack_and_claim(&[ack_body(&first, None, false)], 5);
+    server.send(request.clone()).problem(401, "TOKEN_INVALID");
+    server.send(bearer(request.clone(), token_of(&first))).problem(400, "INVALID_REQUEST");
+    for scopes in [&WORKER[..1], &[WORKER[0], "demo/in.a:read"]] {
+        server.send(bearer(request.clone(), &token(&server, scopes))).expect(403);
+    }
+    let answer = server.send(bearer(request, token_of(&key)));
+    assert_eq!(answer.value()["streams"][0]["stream"], "in.b");
+    let claimed = wakes(answer).pop().unwrap();
+    SUB.heartbeat(&server, &claimed).expect(200);
+    revoke(&server, &key);
+    SUB.heartbeat(&server, &claimed).problem(401, "TOKEN_INVALID");
+}
+
+#[test]
+fn an_ack_gets_nothing_that_its_credential_has_lost_while_its_body_was_on_the_way() {
+    for revokes in [false, true] {
+        let (server, _) = with_auth();
+        let key = key(&server, &WORKER);
+        let body = json!({
+            "wakes": [ack_body(&claim_new(&server, "in.a", ROOT), Some(5), true)],
+            "claim": { "worker": "next", "limit": 5 },
+        });
+        let (mut connection, body) = (server.connect(), body.to_string());
+        let head = format!(
+            "POST {}/ack HTTP/1.1\r\nHost: {}\r\nAuthorization: Bearer {}\r\n\
+             Expect: 100-continue\r\nContent-Length: {}\r\n\r\n",
+            SUB.0,
+            server.host(),
+            token_of(&key),
+            body.len(),
+        );
+        connection.write(head.as_bytes());
+        assert_eq!(connection.answer_head().status, 100, "the credential is accepted");
+        let name = if revokes { "in.secret" } else { "secret" };
+        stream(&server, &format!("/demo/{name}"));
+        if revokes {
+            revoke(&server, &key);
+        } else {
+            server.send(bearer(SUB.link(&[name]), ROOT)).expect(204);
+        }
+        connection.write(body.as_bytes());
+        let response = connection.answer("POST").expect(200).value();
+        assert_eq!([&response["wakes"], &response["streams"]], [&json!([]); 2]);
+        assert_eq!(response["results"][0]["ok"], true);
+        let released = wakes(server.send(bearer(SUB.claim_up_to(1), ROOT)));
+        assert_eq!(released[0]["streams"][0]["path"], name);
+    }
+}
+
+#[test]
+fn the_claim_of_an_ack_needs_a_token_of_the_rate_limit_of_its_bucket() {
+    let (server, _) = with_auth();
+    let (worker, first) = (token(&server, &WORKER), claim_new(&server, "in.a", ROOT));
+    for name in ["in.b", "in.c"] {
+        stream(&server, &format!("/demo/{name}"));
+    }
+    let limits = json!({ "max_request_rate": 1, "max_request_burst": 1 });
+    server.send(bearer(put("/-/limits/demo").json(limits.to_string()), ROOT)).expect(200);
+    let request = bearer(ack_and_claim(&[ack_body(&first, None, false)], 1), &worker);
+    assert_eq!([(); 2].map(|()| wakes(server.send(request.clone())).len()), [1, 0]);
 }

@@ -12,8 +12,12 @@ use crate::model::{Answer, Live};
 
 /// The response to a claim that does not wait. [`Subscription::learn_claim`] checks its wakes.
 pub(super) fn claim(body: &Value) -> Answer {
-    body["limit"].as_u64().filter(|limit| (1..=500).contains(limit)).ok_or_else(invalid)?;
+    check_limit(body)?;
     Ok(Expect::json(200, json!({ "wakes": ANY })).with("preference-applied", "wait=0"))
+}
+
+fn check_limit(claim: &Value) -> Result<(), Expect> {
+    claim["limit"].as_u64().filter(|limit| (1..=500).contains(limit)).map(drop).ok_or_else(invalid)
 }
 
 impl Subscription {
@@ -78,7 +82,8 @@ impl Subscription {
         Ok(())
     }
 
-    /// An ack or a release, of one wake or of a list.
+    /// An ack or a release, of one wake or of a list. [`Self::learn_claim`] checks the wakes of a
+    /// claim in it.
     pub(super) fn acknowledge_wakes(
         &mut self,
         (ask, body): (&Ask, &Value),
@@ -99,6 +104,11 @@ impl Subscription {
             body["lease"] = named.ok_or(Expect::problem(409, "FENCED"))?["lease"].clone();
         }
         let is_release = ask.resource.ends_with("/release");
+        let has_claim = !is_release && body["claim"].is_object();
+        if has_claim {
+            body["wakes"].as_array().ok_or_else(invalid)?;
+            check_limit(&body["claim"])?;
+        }
         let mut apply = |wake: &Value| self.acknowledge_wake(wake, is_release, live, now, coverage);
         let Some(wakes) = body["wakes"].as_array() else {
             let reply = apply(&body)?;
@@ -117,7 +127,11 @@ impl Subscription {
         let results: Vec<_> = results.collect();
         let is_mixed = [true, false].map(|ok| results.iter().any(|it| it["ok"] == ok)) == [true; 2];
         coverage.count("pool: list has accepted and refused wakes", is_mixed);
-        Ok(Expect::json(200, json!({ "results": results })))
+        let mut reply = json!({ "results": results });
+        if has_claim {
+            (reply["wakes"], reply["streams"]) = (ANY.into(), ANY.into());
+        }
+        Ok(Expect::json(200, reply))
     }
 
     /// The generator sends at most one offset for a wake, and none in a release.

@@ -1,0 +1,150 @@
+//! Gives the ready streams of a pool to claims (`protocol.md` §25.9), and begins their leases.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+
+use headwater_core::ids::{StreamId, SubscriptionName};
+use headwater_core::refusal::{Refusal, SubscriptionRefusal};
+use headwater_core::subscription::{Offer, PoolClaim, Verb};
+use headwater_core::values::{LeaseName, Tail, WakeId};
+
+use super::links::Wake;
+use super::pool_queue::Claims;
+use super::{SubscriptionNo, Subscriptions, Tracker};
+use crate::{DurableResult, EngineError};
+
+/// The wake of one stream as its worker gets it.
+#[derive(Debug, Clone)]
+pub struct PoolWake {
+    /// The wake, which has one link.
+    pub wake: Wake,
+    /// The name of its lease, for `Stream-Lease`.
+    pub lease: LeaseName,
+    /// 1 plus the stalls since the cursor has moved.
+    pub attempt: u64,
+}
+
+/// A claim that may wait. The ready streams of a pool are divided among all of them.
+pub struct WaitingClaim {
+    no: SubscriptionNo,
+    claims: Arc<Claims>,
+    /// The number of waiting claims of all pools.
+    total: Arc<AtomicUsize>,
+}
+
+impl WaitingClaim {
+    /// Resolves when the claim should try again.
+    pub async fn turn(&self) {
+        self.claims.turn.notified().await;
+    }
+}
+
+impl Drop for WaitingClaim {
+    fn drop(&mut self) {
+        self.claims.count.fetch_sub(1, Ordering::Relaxed);
+        self.total.fetch_sub(1, Ordering::Relaxed);
+        self.claims.turn.notify_one();
+    }
+}
+
+impl Subscriptions {
+    /// Adds a claim to those that wait for the streams of a pool. A refusal may not be durable.
+    pub fn begin_claim(&self, name: &SubscriptionName) -> Result<WaitingClaim, Refusal> {
+        let mut tracker = self.tracker.lock();
+        let no = tracker.number(name).ok_or(SubscriptionRefusal::NotFound)?;
+        let pool = tracker.pool(no).ok_or(SubscriptionRefusal::NotFound)?;
+        pool.queue.claims.count.fetch_add(1, Ordering::Relaxed);
+        self.waiting_claims.fetch_add(1, Ordering::Relaxed);
+        let (claims, total) = (Arc::clone(&pool.queue.claims), Arc::clone(&self.waiting_claims));
+        Ok(WaitingClaim { no, claims, total })
+    }
+
+    /// Leases the share of a claim to a worker. `None` if the claim has to wait.
+    pub fn claim_streams(
+        &self,
+        waiting: &WaitingClaim,
+        claim: &PoolClaim,
+    ) -> Result<Option<DurableResult<Vec<PoolWake>>>, EngineError> {
+        let claimed = self.tracker.lock().claim_streams(waiting.no, claim)?;
+        let has_to_wait = claimed.as_ref().is_ok_and(Vec::is_empty);
+        Ok((!has_to_wait).then(|| self.log.after_whole_log(claimed)))
+    }
+}
+
+impl Tracker {
+    fn claim_streams(
+        &mut self,
+        no: SubscriptionNo,
+        claim: &PoolClaim,
+    ) -> Result<Result<Vec<PoolWake>, Refusal>, EngineError> {
+        let found = self.tracked.get(&no).and_then(|it| Some((it, it.pool.as_ref()?)));
+        let Some((tracked, pool)) = found else {
+            return Ok(Err(SubscriptionRefusal::NotFound.into()));
+        };
+        let (name, share) = (tracked.name.clone(), pool.queue.share(claim.limit));
+        if share.is_empty() || self.is_paused(no) {
+            return Ok(Ok(Vec::new()));
+        }
+        let offer = self.offer(no, claim, &share);
+        if !offer.streams.is_empty()
+            && let Err(refusal) = self.submit(&name, Verb::BeginLeases(offer.clone()), None)?
+        {
+            return Ok(Err(refusal));
+        }
+        let wakes = self.note_leases(no, &offer);
+        self.advance(no);
+        Ok(Ok(wakes))
+    }
+
+    /// Whether the pool or the whole server is paused.
+    pub(super) fn is_paused(&self, no: SubscriptionNo) -> bool {
+        self.tracked.get(&no).is_some_and(|it| it.is_paused) || self.clock.now().is_paused
+    }
+
+    /// Offers those of the streams that still exist. The others leave the queue.
+    pub(super) fn offer(
+        &mut self,
+        no: SubscriptionNo,
+        claim: &PoolClaim,
+        share: &[StreamId],
+    ) -> Offer {
+        let mut streams = Vec::with_capacity(share.len());
+        for id in share {
+            match self.shards.tail_of(*id) {
+                Some(tail) => streams.push((WakeId(self.random()), tail)),
+                None => self.check(no, *id),
+            }
+        }
+        Offer { worker: Arc::clone(&claim.worker), streams }
+    }
+
+    /// Begins the time of the leases that an offer has led to, and returns their wakes.
+    pub(super) fn note_leases(&mut self, no: SubscriptionNo, offer: &Offer) -> Vec<PoolWake> {
+        let mut wakes = Vec::with_capacity(offer.streams.len());
+        wakes.extend(offer.streams.iter().filter_map(|(id, tail)| self.note_lease(no, tail, *id)));
+        wakes
+    }
+
+    fn note_lease(&mut self, no: SubscriptionNo, tail: &Tail, id: WakeId) -> Option<PoolWake> {
+        let (fence, deadline, link, definition) = self.with_stored(no, |pool| {
+            let lease = pool.leases.of(&tail.name).filter(|lease| lease.id == id)?;
+            let deadline = lease.since.plus(lease.ttl_ms);
+            Some((lease.fence(), deadline, pool.link_at(tail)?, Arc::clone(&pool.definition)))
+        })??;
+        let link = self.shards.with_retention(link);
+        if link.discarded().is_some() {
+            // The ack can arrive before the change of the trim, which would count nothing then.
+            self.check(no, tail.stream);
+        }
+        self.counts.leases += 1;
+        let name = self.tracked.get(&no)?.name.clone();
+        let pool = self.pool(no)?;
+        pool.queue.remove(tail.stream);
+        pool.deadlines.set(fence.generation, deadline);
+        Some(PoolWake {
+            attempt: pool.stalls.attempt(tail.stream),
+            lease: LeaseName { pool: name.clone(), generation: fence.generation, id },
+            wake: Wake { name, definition, fence, links: vec![link] },
+        })
+    }
+}

@@ -1,0 +1,80 @@
+//! Wakes on their way from a claim to its response.
+
+use std::sync::Arc;
+
+use futures_util::FutureExt as _;
+use headwater_contract as contract;
+use headwater_core::ids::SubscriptionName;
+use headwater_core::subscription::Ack;
+use headwater_core::wire::lease;
+use headwater_engine::{PoolWake, Wake};
+
+use super::access::check_streams;
+use super::permissions::SubscriberPermissions;
+use crate::auth::Principal;
+use crate::http::access::admission::principal;
+use crate::http::response::signals::ConnectionSignals;
+use crate::http::{Failure, Head};
+use crate::node::OwnerHandle;
+use crate::node::wake::{links_json, token};
+
+/// Releases the wakes of a pool that reach no worker, so that their streams need not wait for an
+/// expiry.
+pub(super) struct Unsent<'a> {
+    pub(super) owner: &'a OwnerHandle,
+    pub(super) pool: &'a SubscriptionName,
+    pub(super) wakes: Vec<PoolWake>,
+}
+
+impl Unsent<'_> {
+    /// Checks that the request may read all streams. They may have been linked after its first
+    /// check.
+    pub(super) fn check_streams(&self, allowed: SubscriberPermissions<'_>) -> Result<(), Failure> {
+        let links = self.wakes.iter().flat_map(|it| &it.wake.links);
+        check_streams(allowed, links.map(|link| &link.name))
+    }
+
+    /// The wakes for the response. If the client has left, they are released instead.
+    pub(super) fn send(mut self, head: &Head) -> Option<Vec<contract::PoolWake>> {
+        if client_left(head).now_or_never().is_some() {
+            return None;
+        }
+        let sent = self.wakes.drain(..).map(|PoolWake { wake, lease, attempt }| {
+            let wake = lease_json(self.owner, head, &wake);
+            contract::PoolWake { wake, attempt, lease: lease::encode(&lease) }
+        });
+        Some(sent.collect())
+    }
+}
+
+impl Drop for Unsent<'_> {
+    fn drop(&mut self) {
+        let release = |it: PoolWake| Ack::new(it.wake.fence, Vec::new(), true);
+        let releases: Vec<_> = self.wakes.drain(..).map(release).collect();
+        if !releases.is_empty() {
+            let released = self.owner.engine.subscriptions.release_leases(self.pool, &releases);
+            let _leases_expire = released.is_err();
+        }
+    }
+}
+
+/// Resolves when the client has closed its connection. Over HTTP/2, the whole handler is dropped
+/// instead.
+pub(super) async fn client_left(head: &Head) {
+    match head.extensions.get::<Arc<ConnectionSignals>>() {
+        Some(signals) => signals.closed().await,
+        None => std::future::pending().await,
+    }
+}
+
+/// A wake with its token, which ends with the credential of the request.
+pub(super) fn lease_json(owner: &OwnerHandle, head: &Head, wake: &Wake) -> contract::Lease {
+    let parent = principal(head).map(Principal::reference);
+    contract::Lease {
+        wake_id: wake.fence.wake_id.clone(),
+        generation: wake.fence.generation,
+        token: token::issue(wake, parent.as_deref(), owner.engine.now().node),
+        streams: links_json(&wake.links, owner.handle.salt()),
+        lease_ttl_ms: wake.definition.config.lease_ttl_ms,
+    }
+}
