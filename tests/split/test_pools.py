@@ -71,4 +71,5 @@ class Pools(SplitTest):
         response = json.loads(self.expect(200, new, "POST", f"{POOL}/ack", ack).body)
         self.assertTrue(response["results"][0]["ok"])
         wakes = response["wakes"] or [self.claim(new)]
-        self.assertEqual([(it["streams"][0]["path"], it["generation"]) for it in wakes], [("inbox.b", 2)])
+        claimed = [(wake["streams"][0]["path"], wake["generation"]) for wake in wakes]
+        self.assertEqual(claimed, [("inbox.b", 2)])
