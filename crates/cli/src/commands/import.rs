@@ -158,8 +158,8 @@ const COPIES_MAX: usize = CONNECTIONS_MAX / 2;
 /// The most streams that wait for their copy.
 const QUEUED_MAX: usize = 1_000;
 
-/// Of the copies, the most that are longer than [`SHORT_BYTES`] or of unknown length. Each has a page
-/// and a batch in memory.
+/// The most copies at a time that are longer than [`SHORT_BYTES`] or of unknown length. Each has a
+/// page and a batch in memory.
 const LONG_COPIES_MAX: usize = 16;
 const SHORT_BYTES: u64 = 1 << 20;
 
