@@ -4,8 +4,7 @@
 
 use std::sync::Arc;
 
-use super::progress::{STALLS_DELAYED, delay_ms, shortened};
-use super::retry::RETRY_AFTER_MS_MAX;
+use super::progress::{STALLS_DELAYED, delay_ms};
 use super::{Ack, Fence, Position};
 use crate::entry::SubscriptionChange as Change;
 use crate::ids::{Offset, StreamId};
@@ -16,25 +15,6 @@ use crate::values::{LeaseName, StreamLease, Subscription, Tail, WakeId};
 
 /// The most leases of a pool.
 pub const LEASES_MAX: usize = 100_000;
-
-/// What a worker reports with the last ack of a turn that has failed.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct TurnFailure {
-    /// The handler's error. It can quote messages, so it must be neither stored nor logged.
-    pub error: Option<Box<str>>,
-    /// The shortest delay before the next wake of the stream, in milliseconds.
-    pub retry_after_ms: Option<u64>,
-}
-
-impl TurnFailure {
-    /// Cuts both values to their limits. `None` if the worker has sent neither.
-    pub fn new(error: Option<&str>, retry_after_ms: Option<u64>) -> Option<Self> {
-        (error.is_some() || retry_after_ms.is_some()).then(|| Self {
-            error: error.map(|error| shortened(error).into()),
-            retry_after_ms: retry_after_ms.map(|ms| ms.min(RETRY_AFTER_MS_MAX)),
-        })
-    }
-}
 
 /// Whether a stream has failed often enough for a delay, and for the status `failed`.
 pub fn is_failing(stalls: u64) -> bool {
