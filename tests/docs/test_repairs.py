@@ -10,7 +10,7 @@ from tests.support.server import files
 PAGE = "docs/guides/repairs.md"
 URL = "http://127.0.0.1:4437/demo/account"
 (START, APPEND_BAD, READ_BAD, PUBLISH_BAD, PUBLISH_RIGHT, DISCARD, FOLD_BACKUP, DELETE, RESTORE,
- STORE_KEYS, KEEP_ROLLBACK, NOTE_SECRET, PURGE, COPY_CLEAN, REPLACE,
+ KEEP_ROLLBACK, NOTE_SECRET, PURGE, COPY_CLEAN, REPLACE, STORE_KEYS,
  QUERY) = blocks(PAGE)  # fmt: skip
 SKIP_EVENT, RAISE_VERSION, OMIT_SECRET, MIGRATE = code_blocks(PAGE, "js")
 (FOLD_ERROR,) = code_blocks(PAGE, "text")
@@ -86,7 +86,7 @@ class Repairs(Terminal):
         self.assert_prints_its_comment(RAISE_VERSION)
         self.assertFalse(self.is_retry_stored())
 
-        self.follow(DELETE, RESTORE, STORE_KEYS)
+        self.follow(DELETE, RESTORE)
         self.assertEqual(self.status_at(saved), 409)
         self.assertFalse(self.is_retry_stored())
 
@@ -101,6 +101,8 @@ class Repairs(Terminal):
         self.assertFalse(self.has_secret())
         cleaned = self.type("headwater read demo/account")
         self.assertEqual(cleaned, events.replace("hunter2", "removed"))
+        self.follow(STORE_KEYS)
+        self.assertFalse(self.is_retry_stored())
 
         self.assert_prints_its_comment(MIGRATE)
         (row,) = re.findall(r"account\W+(\d+)\W+\d{4}-\d\d-\d\d .*(-80)", self.follow(QUERY))
@@ -128,11 +130,11 @@ class Repairs(Terminal):
         for code in 2 * code_blocks("docs/reference/state.md", "js"):
             self.assert_prints_its_comment(code)
 
-    def test_a_restore_keeps_offsets_and_loses_keys(self):
+    def test_a_restore_keeps_offsets_and_keys(self):
         before = self.head()
         self.follow(DELETE, RESTORE)
         self.assertEqual(self.head()["next_offset"], before["next_offset"])
-        self.assertTrue(self.is_retry_stored())
+        self.assertFalse(self.is_retry_stored())
 
     def test_a_rollback_is_kept_unless_the_bucket_is_restored_over_it(self):
         older = self.head()["next_offset"]
