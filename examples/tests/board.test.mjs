@@ -3,7 +3,7 @@ import { randomUUID } from "node:crypto"
 import { test } from "node:test"
 import { Headwater } from "headwater-client"
 import { ANY_REQUEST, distant, openProxy } from "../../sdk/scenarios/tests/proxy.mjs"
-import { screenshot, setUp, shows, startBackend } from "./support.mjs"
+import { screenshot, setUp, shows, startBackend, until } from "./support.mjs"
 
 const ROUND_TRIP_MS = 80
 
@@ -54,6 +54,8 @@ test("a board with 2,000 cards in two tabs", async (t) => {
   }))
   const team = await bucket.stream("team").create()
   await team.append(cards)
+  // On a busy machine, the backend's first load can exceed its time limit.
+  await until(async () => (await (await fetch(url)).text()).includes("<article"))
   const [page, other] = [await open(url), await open(url)]
   for (const each of [page, other]) await shows(each, "#status", "live")
 

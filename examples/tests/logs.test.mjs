@@ -165,7 +165,8 @@ test("jobs that start or end during an outage get their exit codes", async (t) =
   await server.crash(async () => {
     job.input.end()
     next = run("deploy", "exit 4")
-    await until(() => /reconnecting|cannot set/.test(job.errors()) && next.errors().includes("500"))
+    await until(() => /reconnecting|cannot change/.test(job.errors()))
+    await until(() => next.errors().includes("500"))
   })
   assert.deepEqual([await job.code, await next.code], [3, 4])
   const statuses = (await jobs(ADA)).map(({ status }) => status)

@@ -1,8 +1,9 @@
 //! The exact text of a value within a document that `serde_json` parses or writes.
 //!
 //! `serde_json`'s own type for this, `RawValue`, refuses valid JSON since version 1.0.158: any
-//! value with an object whose first member has a certain private name. Users choose the names in JSON.
-//! No public part of `serde_json` accepts such a value, so this crate alone knows the private name.
+//! value with an object whose first member has a certain private name. Users choose the names in
+//! their JSON. No public part of `serde_json` accepts such a value, so this crate alone knows that
+//! private name.
 //!
 //! The server and the Rust package share this crate. It is internal: each version may change it.
 

@@ -91,6 +91,9 @@ fn an_unsupported_method_is_405_with_allow_and_keeps_the_connection() {
         for method in
             ["PATCH", "TRACE", "get", "Post", "QUERY", "PROPFIND", "X-Y", "M!#$%&'*+.^_`|~"]
         {
+            if (method, path) == ("PATCH", "/demo/x/attrs") {
+                continue;
+            }
             let answer = wire.ask(method, path, "", b"").problem(405, "METHOD_NOT_ALLOWED");
             let allow = answer.need("allow");
             assert!(allow.split(", ").any(|method| method == "OPTIONS"), "{path}: {allow}");

@@ -21,7 +21,7 @@ impl Model {
     }
 
     /// The value of a limit that applies to a bucket.
-    pub(super) fn limit(&self, bucket: &BucketId, limit: Limit) -> Option<u64> {
+    pub(crate) fn limit(&self, bucket: &BucketId, limit: Limit) -> Option<u64> {
         self.account(bucket).limits.get(limit).or(match limit {
             Limit::Streams => self.quotas.bucket_streams_max,
             Limit::Bytes => self.quotas.bucket_bytes_max,

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use headwater_core::command::Logged;
 use headwater_core::entry::{Entry, SubscriptionChange};
 use headwater_core::ids::{Lsn, StreamId, SubscriptionName};
+use headwater_core::limits::Limit;
 use headwater_core::values::{Progress, Tail};
 use parking_lot::Mutex;
 
@@ -156,7 +157,7 @@ impl World {
             );
         };
         let is_disk_tight = self.disk.with(|medium| medium.capacity < self.ample_capacity);
-        let may_lack_space = is_disk_tight || model.quotas.bucket_bytes_max.is_some();
+        let may_lack_space = is_disk_tight || model.limit(&name.bucket(), Limit::Bytes).is_some();
         let (limit, why) = model.trim_limit(name, self.now(), may_lack_space);
         if first > limit {
             return violation!(
