@@ -1,7 +1,7 @@
 /** One attempt to store a user's current scopes: read the tail, load the list, append there. */
 
 import { BYTES_CODEC } from "../codec.js"
-import { Conflict, hasCode, hasStatus, STREAM_ENDED } from "../errors.js"
+import { addNote, Conflict, hasCode, hasStatus, STREAM_ENDED } from "../errors.js"
 import { read } from "../read/reader.js"
 import { throwIfAborted, unlessAborted } from "../signals.js"
 import type { Stream } from "../stream.js"
@@ -32,7 +32,7 @@ export async function attempt(
   try {
     await append(stream.endpoint, [list.message], condition).catch(async (error) => {
       if (hasStatus(error, 507) && (await deleteIfRemoving(stream, list, bucket, condition))) {
-        error.message += " (the scope stream was deleted, so the user has no shares)"
+        addNote(error, "the scope stream was deleted, so the user has no shares")
       }
       throw error
     })
