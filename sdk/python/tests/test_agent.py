@@ -35,7 +35,8 @@ def agent(monkeypatch):
 
 
 async def run_without_lease(agent, client, name):
-    agent.bucket = SimpleNamespace(with_lease=lambda _: client.bucket("demo"))
+    sessions = client.bucket("demo").states(agent.SESSION, snapshots=True)
+    agent.sessions = lambda id: SimpleNamespace(with_lease=lambda _: sessions(id))
     await agent.run(f"inbox.{name}", SimpleNamespace(lease=None))
 
 
