@@ -48,6 +48,7 @@ pub(crate) enum Failure {
 
 /// A failure as it is printed.
 #[derive(Debug, Default)]
+#[expect(clippy::struct_excessive_bools, reason = "independent properties of a failure")]
 pub(crate) struct Report {
     pub(crate) what: String,
     pub(crate) causes: Vec<String>,

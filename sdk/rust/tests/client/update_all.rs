@@ -239,7 +239,7 @@ fn a_refusal_names_the_stream_that_has_caused_it() -> Result<()> {
     let [ada, bob] = accounts(&client)?;
     bob.update(None, book(1))?;
     let closed = client.stream("demo/bob")?;
-    let close_meanwhile = |states| closed.close().and_then(|_| transfer(1)(states));
+    let close_meanwhile = |states| closed.close().and_then(|()| transfer(1)(states));
     let error = update_all_blocking([&ada, &bob], None, close_meanwhile).unwrap_err();
     assert_eq!(error.code(), Some("STREAM_CLOSED"));
     assert!(error.to_string().ends_with(" (stream demo/bob)"), "{error}");

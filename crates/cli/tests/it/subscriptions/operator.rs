@@ -35,13 +35,14 @@ fn confirm_after(
     meanwhile: impl FnOnce(),
 ) -> (Option<i32>, String) {
     let mut script = on_terminal(server, 120, command);
-    let mut child = script.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap();
-    let (mut screen, mut output) = (BufReader::new(child.stdout.take().unwrap()), Vec::new());
-    screen.read_until(b']', &mut output).unwrap();
+    let mut child = script.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().expect("a process");
+    let (mut screen, mut output) =
+        (BufReader::new(child.stdout.take().expect("a pipe")), Vec::new());
+    screen.read_until(b']', &mut output).expect("a question");
     meanwhile();
-    writeln!(child.stdin.as_ref().unwrap(), "y").unwrap();
-    screen.read_to_end(&mut output).unwrap();
-    (child.wait().unwrap().code(), String::from_utf8(output).unwrap())
+    writeln!(child.stdin.as_ref().expect("a pipe"), "y").expect("an open pipe");
+    screen.read_to_end(&mut output).expect("the output");
+    (child.wait().expect("an exit").code(), String::from_utf8(output).expect("text"))
 }
 
 #[test]
