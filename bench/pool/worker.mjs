@@ -1,41 +1,43 @@
-// usage: node worker.mjs SIDE URL
+// usage: node worker.mjs CHECKOUT SIDE URL
 // Answers each line of JSON, which names a work and its queue, with the work's seconds.
 
 import { createInterface } from "node:readline"
 import { setTimeout as sleep } from "node:timers/promises"
 import { Redis } from "ioredis"
 
-// The linters run without a build of the package.
-const PACKAGE = "../../sdk/typescript/dist/index.js"
-const { Headwater } = await import(PACKAGE)
+const [checkout = "", side = "", url = ""] = process.argv.slice(2)
+const { Headwater } = await import(`${checkout}/sdk/typescript/dist/index.js`)
 
 /** The name of the pool, and of the consumer group. */
 const WORKERS = "workers"
 /** Between two appends, so that each finds the workers idle. */
 const PAUSE_MS = 150
 
-/** @typedef {{ work: string, queue: string, count: number, slots: number }} Job */
+/**
+ * To drain a queue, `count` is the messages of all streams, and a slot takes `size` at a time.
+ * @typedef {{ work: string, queue: string, count: number, slots: number, size: number }} Job
+ */
 /** @typedef {[string, [string, string[]][]][] | null} RedisRead */
 
-const [side = "", url = ""] = process.argv.slice(2)
 const client = side === "headwater" ? new Headwater(url) : new Redis(url, { protocol: 2 })
 
-/** Runs a pool until `count` handlers have finished and are acknowledged. @param {Job} job */
+/** Runs a pool until all messages are handled and acknowledged. @param {Job} job */
 async function drainPool({ queue, count, slots }) {
   const stop = new AbortController()
   let left = count
-  const handle = () => {
-    if (--left === 0) setImmediate(() => stop.abort())
+  const handle = (/** @type {{ messages: unknown[] }} */ { messages }) => {
+    left -= messages.length
+    if (left === 0) setImmediate(() => stop.abort())
   }
   const pool = client.bucket(queue).subscription(WORKERS)
   await pool.work(handle, { concurrency: slots, signal: stop.signal })
 }
 
 /** @param {Job} job */
-async function drainRedis({ queue, slots }) {
-  const [readers, size] = side === "redis" ? [slots, 1] : [1, slots]
+async function drainRedis({ queue, slots, size }) {
+  const [readers, count] = side === "redis" ? [slots, size] : [1, slots * size]
   const consume = async (/** @type {unknown} */ _, /** @type {number} */ reader) => {
-    const group = ["GROUP", WORKERS, `reader-${reader}`, "COUNT", size]
+    const group = ["GROUP", WORKERS, `reader-${reader}`, "COUNT", count]
     for (;;) {
       /** @type {RedisRead} */
       const read = await client.xreadgroup(...group, "STREAMS", queue, ">")

@@ -10,7 +10,7 @@ import sys
 import time
 from typing import Any
 
-from headwater_client import AsyncHeadwater
+from headwater_client import AsyncHeadwater, Batch
 from redis.asyncio import Redis
 
 #: The name of the pool, and of the consumer group.
@@ -18,12 +18,12 @@ WORKERS = "workers"
 
 
 async def drain_pool(client: AsyncHeadwater, queue: str, count: int, slots: int) -> None:
-    """Runs a pool until `count` handlers have finished and are acknowledged."""
+    """Runs a pool until `count` messages are handled and acknowledged."""
     left, finished = count, asyncio.Event()
 
-    async def handle(_name: str, _batch: object) -> None:
+    async def handle(_name: str, batch: Batch) -> None:
         nonlocal left
-        left -= 1
+        left -= len(batch.messages)
         if left == 0:
             finished.set()
 
@@ -57,8 +57,8 @@ async def main(side: str, url: str) -> None:
         if isinstance(client, AsyncHeadwater):
             await drain_pool(client, job["queue"], job["count"], job["slots"])
         else:
-            readers, size = (job["slots"], 1) if side == "redis" else (1, job["slots"])
-            await drain_redis(client, job["queue"], readers, size)
+            readers = job["slots"] if side == "redis" else 1
+            await drain_redis(client, job["queue"], readers, job["size"] * job["slots"] // readers)
         print(json.dumps([time.perf_counter() - began]), flush=True)
 
 
