@@ -16,6 +16,7 @@ import urllib.error
 import urllib.request
 from contextlib import aclosing, closing, suppress
 from contextvars import ContextVar
+from datetime import datetime, timedelta, timezone
 
 import aiohttp
 import httpx
@@ -46,6 +47,8 @@ clients = {}
 handles = {}
 caller = ContextVar("caller", default=None)
 output = threading.Lock()
+EPOCH = datetime.fromtimestamp(0, timezone.utc)
+MICROSECOND = timedelta(microseconds=1)
 
 
 def reply(**line):
@@ -355,7 +358,14 @@ class Operation:
         async def handle(stream_id, batch):
             if failures:
                 raise failures.pop()
-            reply(id=self.id, item={"stream": stream_id, "messages": self.outgoing(batch.messages)})
+            item = {"stream": stream_id, "messages": self.outgoing(batch.messages)}
+            if batch.alarm:
+                item["alarm"] = (batch.alarm - EPOCH) // timedelta(milliseconds=1)
+            reply(id=self.id, item=item)
+            for key in map(str, [item["alarm"]] if batch.alarm else batch.messages):
+                if key in (self.alarms or {}):
+                    micros = self.alarms[key]
+                    batch.set_alarm(None if micros is None else EPOCH + micros * MICROSECOND)
             if self.fail_at is not None and self.fail_at in batch.messages:
                 delay_ms = self.retry_after_ms
                 raise RetryAfter(delay_ms / 1000) if delay_ms else ValueError(self.error)

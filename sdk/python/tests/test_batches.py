@@ -34,24 +34,29 @@ async def test_cut_batches_have_their_own_records_and_offsets(async_client, name
 
 
 @pytest.mark.parametrize("kind", ["blocking", "plain", "async"])
-async def test_each_handler_has_its_own_context_variables(server, async_client, name, kind):
-    agents, seen = await backlog(async_client, name), []
+@pytest.mark.parametrize("is_pool", [True, False])
+async def test_context_variables_reach_no_other_stream(server, async_client, name, kind, is_pool):
+    (_, agents), seen = await new_pool(async_client, name, "abcde"), []
+    if not is_pool:
+        await agents.delete()
+        await agents.create(pattern="inbox.*", wake_stream="wakes")
+        await agents.seek({f"inbox.{each}": "oldest" for each in "abcde"})
     customer.set("of the worker")
 
-    def handle(_, batch):
+    def handle(stream_id, _):
         seen.append(customer.get())
-        customer.set(batch.messages[0])
+        customer.set(stream_id)
 
     async def handle_later(stream_id, batch):
         handle(stream_id, batch)
         await asyncio.sleep(0)
-        assert customer.get() == batch.messages[0]
+        assert customer.get() == stream_id
 
     with Headwater(server.url, server.token) as client:
         async with (
-            in_thread(blocking(client, name), handle, max_batch=1)
+            in_thread(blocking(client, name), handle)
             if kind == "blocking"
-            else running(agents.work(handle if kind == "plain" else handle_later, max_batch=1))
+            else running(agents.work(handle if kind == "plain" else handle_later))
         ):
             await acknowledged(agents)
     assert seen == ["of the worker"] * 5
@@ -103,3 +108,44 @@ async def test_the_log_names_the_stream_and_the_attempt(async_client, name, capl
 def test_retry_after_refuses_what_is_no_delay(seconds):
     with pytest.raises(ValueError, match="number of seconds"):
         RetryAfter(seconds)
+
+
+async def test_a_message_that_python_cannot_hold_fails_no_ack_that_returns_it(
+    server, async_client, name
+):
+    _, agents = await new_pool(async_client, name, "a")
+    for stream, body in ("inbox.b", b"9" * 5000), ("inbox.c", b"3"):
+        headers = {"Content-Type": "application/json"}
+        await async_client.request("PUT", f"/{name}/{stream}", headers=headers, content=body)
+    seen, errors = [], []
+    work = agents.work(lambda name, _: seen.append(name), on_error=lambda *it: errors.append(it))
+    async with running(work):
+        await until(lambda: len(seen) == 2 and errors)
+    assert sorted(seen) == ["inbox.a", "inbox.c"]
+    assert {(name, type(error)) for name, error in errors} == {("inbox.b", ValueError)}
+
+
+async def test_by_default_a_delay_is_logged_in_one_line(async_client, name, caplog):
+    _, agents = await new_pool(async_client, name)
+
+    def handle(*_):
+        raise RetryAfter(600)
+
+    async with running(agents.work(handle)):
+        await until(lambda: caplog.records)
+    assert [(it.levelname, it.exc_info) for it in caplog.records] == [("WARNING", None)]
+    assert caplog.messages[0].startswith("a delay of 'inbox.a', attempt 1: ")
+
+
+async def test_the_default_log_cuts_a_huge_error(async_client, name, caplog):
+    _, agents = await new_pool(async_client, name)
+
+    def handle(*_):
+        raise ValueError("x" * 1_000_000)
+
+    async with running(agents.work(handle)):
+        await until(lambda: caplog.records)
+    text = caplog.handler.format(caplog.records[0])
+    assert len(text) < 20_000
+    assert "in handle" in text
+    assert "ValueError: xxx" in text

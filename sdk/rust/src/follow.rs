@@ -15,7 +15,7 @@ use self::connection::Connection;
 use self::inbox::Inbox;
 pub(crate) use self::inbox::News;
 use self::roster::Member;
-pub(crate) use self::roster::{Entry, MAX_STREAMS};
+pub(crate) use self::roster::{Entry, MAX_STREAMS, RawEntry};
 use crate::retry::Patience;
 use crate::stream::AsyncStream;
 

@@ -1,5 +1,6 @@
 //! Subscriptions: their configuration, state, links and cursors.
 
+mod alarm;
 mod batches;
 mod claim;
 mod combiner;
@@ -7,6 +8,7 @@ mod delays;
 mod grant;
 mod options;
 mod pool;
+mod pool_acks;
 mod processing;
 mod pull_wake;
 mod report;

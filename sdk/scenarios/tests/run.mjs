@@ -1,6 +1,7 @@
 // Runs each scenario against the driver in $DRIVER. $ONLY selects scenarios by a pattern.
 
 import { after, describe, test } from "node:test"
+import alarms from "./alarms.mjs"
 import answers from "./answers.mjs"
 import appending from "./appending.mjs"
 import callers from "./callers.mjs"
@@ -20,6 +21,7 @@ import retries from "./retries.mjs"
 import scopes from "./scopes.mjs"
 import states from "./states.mjs"
 import transactions from "./transactions.mjs"
+import turns from "./turns.mjs"
 import workers from "./workers.mjs"
 import writers from "./writers.mjs"
 
@@ -34,6 +36,8 @@ const TABLE = {
   ordering,
   writers,
   workers,
+  turns,
+  alarms,
   transactions,
   states,
   positions,

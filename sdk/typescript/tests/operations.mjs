@@ -77,9 +77,14 @@ function operations(request, signal, emit) {
     return handles.get(name)
   }
   let handlerCalls = 0
-  async function handler({ id, messages }) {
+  async function handler({ id, messages, alarm, setAlarm }) {
     if (request.fail_once && handlerCalls++ === 0) throw new Error("the first call fails")
-    emit({ stream: id, messages: shown({ messages }) })
+    emit({ stream: id, messages: shown({ messages }), alarm: alarm?.getTime() })
+    // For a message or the time of an alarm, `alarms` has the next alarm in microseconds, or null.
+    for (const key of alarm ? [alarm.getTime()] : messages) {
+      const micros = request.alarms?.[key]
+      if (micros !== undefined) setAlarm(micros === null ? null : micros / 1000)
+    }
     if ("fail_at" in request && messages.includes(request.fail_at)) {
       const { retry_after_ms: delayMs, error } = request
       throw delayMs ? new RetryAfter(delayMs) : new Error(error)

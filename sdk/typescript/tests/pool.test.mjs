@@ -3,7 +3,7 @@
 import assert from "node:assert/strict"
 import { generateKeyPairSync, randomUUID, sign } from "node:crypto"
 import { mkdtempSync, rmSync, writeFileSync } from "node:fs"
-import { tmpdir } from "node:os"
+import { hostname, tmpdir } from "node:os"
 import { join } from "node:path"
 import { buffer } from "node:stream/consumers"
 import { test } from "node:test"
@@ -312,6 +312,30 @@ test("the log names the stream and the attempt, and the server gets any thrown v
   const errors = (await proxy.acks()).map(({ wakes }) => wakes[0].error)
   assert.deepEqual(errors.slice(0, 3), ["Declined: no funds \ufffd", "Error", "Error: undefined"])
   assert.match(format(...mock.calls[1].arguments), /job-0, attempt 2/)
+})
+
+test("by default, a worker is named after its process, and logs a delay in one line", async (t) => {
+  const jobs = await newPool(client, 1)
+  const [warnings, errors] = ["warn", "error"].map(
+    (it) => t.mock.method(console, it, () => {}).mock,
+  )
+  const worker = work(t, client, jobs, { onError: undefined })
+  const { fail } = await worker.call(0)
+  assert.equal((await jobs.cursors())[0].holder, `${hostname()}-${process.pid}`)
+  fail(new RetryAfter(600_000))
+  await jobs.has(1, 0)
+  assert.match(format(...warnings.calls[0].arguments), /^headwater: a delay of job-0, .*600.*$/)
+  assert.equal(errors.callCount(), 0)
+})
+
+test("the default log cuts a huge error, and keeps its calls", async (t) => {
+  const { mock } = t.mock.method(console, "error", () => {})
+  const handler = () => Promise.reject(new Error("x".repeat(1_000_000)))
+  work(t, client, await newPool(client, 1), { handler, onError: undefined })
+  await until(() => mock.callCount() > 0)
+  const text = format(...mock.calls[0].arguments)
+  assert.ok(text.length < 10_000)
+  assert.match(text, /Error: x+ \[...\] x+\n +at handler/)
 })
 
 test("RetryAfter and start refuse values without a meaning", async () => {

@@ -2,11 +2,13 @@
 
 import os
 from collections.abc import Callable
+from datetime import datetime
 from typing import NamedTuple, Protocol
 
 from ._errors import HeadwaterError
 
 LEASE = "Stream-Lease"
+OUTSIDE_OF_HANDLER = "set_alarm works only while its handler runs, and only in that process"
 
 
 class LeasedWriter(Protocol):
@@ -19,6 +21,7 @@ class HeldLease(NamedTuple):
     on_fenced: Callable[[], None]
     # The writers that have messages, or a failure that no call has raised.
     writers: set[LeasedWriter]
+    set_alarm: Callable[[datetime | None], None]
 
 
 # The leases of this process's workers.
@@ -40,6 +43,14 @@ def note_refusal(lease: str, error: HeadwaterError) -> HeadwaterError:
     if error.code == "FENCED" and (found := held.get(lease)):
         found.on_fenced()
     return error
+
+
+def set_alarm_of(lease: str | None, time: datetime | None) -> None:
+    if not lease:
+        raise TypeError("only a pool has alarms")
+    if not (found := held.get(lease)):
+        raise TypeError(OUTSIDE_OF_HANDLER)
+    found.set_alarm(time)
 
 
 def add_writer(lease: str, writer: LeasedWriter) -> None:

@@ -2,7 +2,10 @@
 
 from collections.abc import AsyncIterator, Iterator
 from dataclasses import dataclass, field
+from datetime import datetime
 from typing import Any
+
+from ._leases import set_alarm_of
 
 
 @dataclass(frozen=True)
@@ -80,6 +83,23 @@ class Batch:
     A restart of the server resets it, and five attempts take only about 15 seconds. So do not give
     up on a message because of this number alone. `==` ignores it.
     """
+    alarm: datetime | None = field(default=None, compare=False, repr=False, kw_only=True)
+    """In the handler of a pool, the time of the stream's alarm in UTC, if that is due.
+
+    It comes in a batch without messages, after those that were pending. The alarm is cleared when
+    the handler returns. `==` ignores it.
+    """
+
+    def set_alarm(self, time: datetime | None) -> None:
+        """In the handler of a pool, sets or replaces the stream's one alarm. `None` clears it.
+
+        The alarm is stored with the ack of this batch, so a handler that raises sets none.
+
+        Raises:
+            TypeError: The time has no time zone, or the subscription is not a pool.
+            HeadwaterError: `UPGRADE_INCOMPLETE`, if the server is older than 0.14.0.
+        """
+        set_alarm_of(self.lease, time)
 
 
 @dataclass(frozen=True, kw_only=True)

@@ -58,7 +58,7 @@ struct Answer<'a> {
 }
 
 #[derive(Deserialize)]
-struct RawEntry<'a> {
+pub(crate) struct RawEntry<'a> {
     stream: String,
     status: u16,
     #[serde(borrow)]
@@ -87,7 +87,7 @@ impl Entry {
         streams.into_iter().map(Self::decode).collect()
     }
 
-    fn decode(raw: RawEntry<'_>) -> Result<Self> {
+    pub(crate) fn decode(raw: RawEntry<'_>) -> Result<Self> {
         let RawEntry { stream, status, up_to_date, closed, .. } = raw;
         let Some(offset) = raw.next_offset.filter(|_| status == 200) else {
             return Ok(Self { stream, batch: None });

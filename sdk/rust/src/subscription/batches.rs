@@ -5,7 +5,7 @@ use std::{mem, vec};
 use http::Method;
 
 use super::LinkedStream;
-use super::grant::{Grant, Holding};
+use super::grant::Grant;
 use crate::error::{Result, TRIMMED_CODE};
 use crate::message::{FRAMES, Message};
 use crate::page::{Batch, Gap, OLDEST};
@@ -46,7 +46,15 @@ impl<'a> Batches<'a> {
 
     /// Later messages come with the next wake, so that a busy stream does not delay the others.
     pub(super) fn is_at_end(&self) -> bool {
-        self.page.is_none() && self.offset.as_ref() >= Some(&self.linked.tail_offset)
+        let has_tail = self.offset.as_ref() >= Some(&self.linked.tail_offset);
+        // An alarm can wake a stream without messages.
+        (has_tail && self.page.is_none()) || !self.linked.has_pending
+    }
+
+    /// A batch without messages, after the last one.
+    pub(super) fn empty(&self) -> Batch {
+        let offset = self.offset.as_ref().unwrap_or(&self.linked.acked_offset);
+        Batch::empty(offset.clone(), self.linked.incarnation.clone())
     }
 
     /// The next `size` messages, or fewer at the end of a page. `None` if there are no further
@@ -54,6 +62,7 @@ impl<'a> Batches<'a> {
     pub(super) async fn next(&mut self, size: usize) -> Result<Option<Batch>> {
         let page = match self.page.take() {
             Some(page) => page,
+            None if self.is_at_end() => return Ok(None),
             None => Page::new(Box::pin(self.next_page(size)).await?),
         };
         let size = if page.may_be_inside_character(size) && Box::pin(self.is_text()).await? {
@@ -83,14 +92,17 @@ impl<'a> Batches<'a> {
     }
 
     async fn shared_first_page(&self) -> Option<Batch> {
-        let Holding::Stream { requests, .. } = &self.grant.holding else { return None };
+        let leased = self.grant.stream()?;
+        if let Some(page) = leased.first_page.lock().take() {
+            return Some(page);
+        }
         let pending_bytes =
             position(&self.linked.tail_offset).saturating_sub(position(&self.linked.acked_offset));
         // A backlog would exceed its batch, and be read again.
         if self.offset.is_some() || pending_bytes > self.page_bytes {
             return None;
         }
-        requests.read(self.linked).await
+        leased.requests.read(self.linked).await
     }
 
     async fn own_page(&mut self) -> Result<Batch> {

@@ -13,8 +13,8 @@ use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 use tokio::sync::{Semaphore, oneshot};
 
-/// The server's limit.
-const MAX_BODY_BYTES: usize = 256 << 10;
+/// The server's limit for a body, less what a claim with the longest name of a worker takes.
+const MAX_BODY_BYTES: usize = 254 << 10;
 /// What a call can take of a body, without the text of an error.
 const BYTES_PER_CALL: usize = MAX_BODY_BYTES / 200;
 /// More than the heartbeats within one lease, so that those without a response delay no other.

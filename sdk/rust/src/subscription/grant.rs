@@ -4,12 +4,16 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use http::Method;
+use parking_lot::Mutex;
+use serde_json::json;
+use tokio::time::Instant;
 
 use super::AsyncSubscription;
 use super::report::{Acknowledged, Report};
-use super::slot_requests::SlotRequests;
+use super::slot_requests::{Refill, SlotRequests};
 use crate::error::{HeadwaterError, Result};
 use crate::lease::{ENDED_CODE, Lease};
+use crate::page::Batch;
 use crate::response;
 use crate::retry::Patience;
 
@@ -24,7 +28,20 @@ pub(super) enum Holding {
     /// All streams of a subscription.
     Subscription(WakeToken),
     /// One stream of a pool.
-    Stream { lease: Lease, attempt: u64, requests: Arc<SlotRequests> },
+    Stream(Box<LeasedStream>),
+}
+
+pub(super) struct LeasedStream {
+    pub(super) lease: Lease,
+    pub(super) attempt: u64,
+    pub(super) received_at: Instant,
+    pub(super) alarm_at_ms: Option<u64>,
+    pub(super) alarm_due: Option<bool>,
+    /// The messages at the cursor, if they have come with the wake.
+    pub(super) first_page: Mutex<Option<Batch>>,
+    pub(super) requests: Arc<SlotRequests>,
+    /// The first ack that ends the turn takes it.
+    pub(super) refill: Mutex<Option<Refill>>,
 }
 
 pub(super) struct WakeToken {
@@ -34,11 +51,16 @@ pub(super) struct WakeToken {
 }
 
 impl Grant {
-    pub(super) fn lease(&self) -> Option<&Lease> {
+    /// Only a pool has it.
+    pub(super) fn stream(&self) -> Option<&LeasedStream> {
         match &self.holding {
             Holding::Subscription(_) => None,
-            Holding::Stream { lease, .. } => Some(lease),
+            Holding::Stream(stream) => Some(stream),
         }
+    }
+
+    pub(super) fn lease(&self) -> Option<&Lease> {
+        self.stream().map(|stream| &stream.lease)
     }
 
     /// Whether the refusal of a report says that the wake is over.
@@ -46,7 +68,7 @@ impl Grant {
         refusal.has_code(match self.holding {
             Holding::Subscription(_) => &[ENDED_CODE, "TOKEN_INVALID", "TOKEN_EXPIRED"],
             // Here `TOKEN_INVALID` is about the client's credential, which can be renewed.
-            Holding::Stream { .. } => &[ENDED_CODE, "SUBSCRIPTION_NOT_FOUND"],
+            Holding::Stream(_) => &[ENDED_CODE, "SUBSCRIPTION_NOT_FOUND"],
         })
     }
 
@@ -54,7 +76,10 @@ impl Grant {
     pub(super) async fn send(&self, report: Report) -> Result<Acknowledged> {
         match &self.holding {
             Holding::Subscription(token) => Box::pin(self.send_with(token, report)).await,
-            Holding::Stream { lease, requests, .. } => requests.send(lease, report).await,
+            Holding::Stream(stream) => {
+                let refill = stream.refill.lock().take_if(|_| report.ends_wake());
+                stream.requests.send(stream.lease.as_str(), report, refill).await
+            }
         }
     }
 
@@ -64,7 +89,7 @@ impl Grant {
             _ if self.claimed_for.is_some() => "/ack",
             _ => "/callback",
         };
-        let (ends_wake, mut body) = (report.ends_wake(), report.into_body());
+        let (ends_wake, mut body) = (report.ends_wake(), json!(report.into_body()));
         body["wake_id"] = wake.wake_id.as_str().into();
         body["generation"] = wake.generation.into();
         let request = self.subscription.request(Method::POST, resource);

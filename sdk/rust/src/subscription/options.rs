@@ -101,6 +101,7 @@ impl WorkOptions {
 }
 
 /// Whether the application wants the work to end.
+#[derive(Clone)]
 pub(super) struct Stop(Cancellation);
 
 impl Stop {

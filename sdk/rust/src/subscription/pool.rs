@@ -1,4 +1,6 @@
 //! The worker of a pool: one claim for its free slots, and one stream in each other slot.
+//!
+//! The last ack of a turn claims the next stream for its slot, so a busy worker needs no claims.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -8,14 +10,16 @@ use futures_util::{FutureExt as _, StreamExt as _};
 use http::Method;
 use serde::Deserialize;
 use serde_json::json;
+use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep_until};
 
+use super::AsyncSubscription;
 use super::claim::claim;
-use super::grant::{Grant, Holding};
+use super::grant::{Grant, Holding, LeasedStream};
 use super::options::Stop;
+use super::pool_acks::PoolWake;
 use super::processing::{Delivery, Processor};
-use super::slot_requests::SlotRequests;
-use super::{AsyncSubscription, LinkedStream};
+use super::slot_requests::{NextWake, SlotRequests};
 use crate::error::{BoxError, Result};
 use crate::retry::FIRST_DELAY;
 
@@ -25,14 +29,6 @@ const MAX_WAKES_PER_CLAIM: usize = 500;
 #[derive(Deserialize)]
 struct Claimed {
     wakes: Vec<PoolWake>,
-}
-
-#[derive(Deserialize)]
-struct PoolWake {
-    lease: String,
-    attempt: u64,
-    lease_ttl_ms: u64,
-    streams: Vec<LinkedStream>,
 }
 
 /// After a stop or an error, it claims nothing more, and returns when all slots are free.
@@ -46,17 +42,29 @@ where
     F: Future<Output = Result<(), BoxError>>,
     R: FnMut(&str, BoxError),
 {
-    let requests = Arc::new(SlotRequests::new(pool));
-    let take_turn = |wake: PoolWake| {
-        let PoolWake { lease, attempt, lease_ttl_ms, streams } = wake;
-        let (lease, requests) = (lease.as_str().into(), requests.clone());
+    let requests = Arc::new(SlotRequests::new(pool, worker, &processor.stop));
+    // It ends with its result, and with the next wake of its slot.
+    let take_turn = |wake: PoolWake, may_claim: bool| {
+        let (refill, mut next) = oneshot::channel();
+        let leased = LeasedStream {
+            lease: wake.lease.as_str().into(),
+            attempt: wake.attempt,
+            received_at: wake.received_at,
+            alarm_at_ms: wake.alarm_at_ms,
+            alarm_due: wake.alarm_due,
+            first_page: wake.first_page.into(),
+            requests: requests.clone(),
+            refill: may_claim.then_some(refill).into(),
+        };
         let grant = Grant {
             subscription: pool.clone(),
-            claimed_for: Some(Duration::from_millis(lease_ttl_ms)),
-            holding: Holding::Stream { lease, attempt, requests },
+            claimed_for: Some(Duration::from_millis(wake.lease_ttl_ms)),
+            holding: Holding::Stream(Box::new(leased)),
         };
-        let processed = processor.process(grant, streams);
-        Box::pin(async { processed.await.map(drop) })
+        Box::pin(async move {
+            let result = processor.process(grant, wake.streams).await.map(drop);
+            (result, next.try_recv().ok().and_then(NextWake::take))
+        })
     };
     let (mut turns, mut open_claim) = (FuturesUnordered::new(), FuturesUnordered::new());
     let mut outcome = Ok(());
@@ -66,18 +74,21 @@ where
         if may_claim && free_slots > 0 && open_claim.is_empty() {
             open_claim.push(claim_wakes(pool, worker, free_slots, &processor.stop));
         }
+        let (mut wakes, mut ended) = (Vec::new(), None);
         tokio::select! {
             Some(claimed) = open_claim.next() => match claimed {
-                Ok(wakes) => turns.extend(wakes.into_iter().map(take_turn)),
+                Ok(claimed) => wakes = claimed,
                 Err(error) => outcome = outcome.and(Err(error)),
             },
-            Some(result) = turns.next() => outcome = outcome.and(result),
+            Some(turn) = turns.next() => ended = Some(turn),
             else => return outcome,
         }
         // The next claim is also for the slots whose acks had the same response.
-        while let Some(Some(result)) = turns.next().now_or_never() {
+        while let Some((result, next)) = ended.take().or_else(|| turns.next().now_or_never()?) {
             outcome = outcome.and(result);
+            wakes.extend(next);
         }
+        turns.extend(wakes.into_iter().map(|wake| take_turn(wake, outcome.is_ok())));
     }
 }
 

@@ -2,7 +2,7 @@
 //! subscriptions use it.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
@@ -10,10 +10,11 @@ use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use super::LinkedStream;
+use super::alarm::{Alarm, Setter};
 use super::batches::Batches;
 use super::combiner::let_other_slots_run;
 use super::delays::Delays;
-use super::grant::{Grant, Holding};
+use super::grant::Grant;
 use super::options::{Limits, Stop};
 use super::report::{Ack, Failure};
 use super::reservation::{Reservation, ended};
@@ -44,6 +45,20 @@ pub struct Delivery {
     /// Is cancelled when another worker may have the stream. An asynchronous handler is dropped
     /// then. A blocking one should return, and can pass this to `with_cancellation` of a handle.
     pub cancellation: Cancellation,
+    /// In a pool, the time of the stream's alarm, if that is due. It comes with a batch without
+    /// messages, after those that were pending. The alarm is cleared when the handler returns.
+    pub alarm: Option<SystemTime>,
+    alarm_setter: Setter,
+}
+
+impl Delivery {
+    /// In a pool, sets or replaces the stream's one alarm. `None` clears it.
+    ///
+    /// The alarm is stored with the ack of this batch, so a handler that fails sets none. It fails
+    /// in other subscriptions, and with `UPGRADE_INCOMPLETE` if the server is older than 0.14.0.
+    pub fn set_alarm(&self, time: impl Into<Option<SystemTime>>) -> Result<()> {
+        self.alarm_setter.set(time.into())
+    }
 }
 
 /// Runs the future of a handler until the cancellation of its delivery.
@@ -119,7 +134,8 @@ where
         grant: Grant,
         mut streams: Vec<LinkedStream>,
     ) -> Result<Processed> {
-        streams.retain(|linked| linked.has_pending);
+        // The stream of a pool may have only an alarm.
+        streams.retain(|linked| linked.has_pending || grant.lease().is_some());
         let reservation = Reservation::new(grant);
         let turn = Turn { reservation, unfinished_streams: streams.len().into() };
         let mut processed = Processed::default();
@@ -176,7 +192,13 @@ where
         let is_done = unfinished_streams.load(Ordering::Relaxed) == 1;
         let saved = self.stop.limit(reservation.save(name, is_done, failure)).await;
         processed.has_more |= matches!(saved, Ok(Some(_)));
-        has_failed |= self.report(name, note(saved.map(drop).map_err(Failed::Request)));
+        let refusal = note(saved.map(drop).map_err(Failed::Request));
+        let failure = refusal.as_deref().filter(|_| is_stall).map(|error| Failure::of(error));
+        has_failed |= self.report(name, refusal);
+        if failure.is_some() {
+            // The server has refused the ack, for example for its alarm, and keeps the lease.
+            drop(self.stop.limit(reservation.save(name, is_done, failure)).await);
+        }
         if processed.lost.is_some() {
             warn(format_args!(
                 "the lease of {name} was lost, so its batch comes again if it is pending"
@@ -205,32 +227,45 @@ where
     ) -> Result<(), Failed> {
         let (grant, name, max_batch) = (reservation.grant(), &linked.stream, self.limits.max_batch);
         let mut batches = Batches::new(grant, linked, max_batch);
-        let mut attempt = match grant.holding {
-            Holding::Subscription(_) => 1,
-            Holding::Stream { attempt, .. } => attempt,
-        };
+        let (mut attempt, mut alarm) = grant.stream().map_or((1, Alarm::NO_POOL), |leased| {
+            (leased.attempt, Alarm::of_wake(leased.alarm_at_ms, leased.alarm_due))
+        });
         // A retry begins with one message and saves each batch, so it stops exactly at a bad one.
         let is_retry = attempt > 1;
         let (mut size, mut began) = (if is_retry { 1 } else { max_batch }, None);
         loop {
             let next = reservation.unless_lost(batches.next(size));
-            let Some(Some(batch)) = self.stop.interrupt(next).await.transpose()? else {
-                return Ok(());
+            let (batch, rung) = match self.stop.interrupt(next).await.transpose()? {
+                Some(Some(batch)) => (batch, None),
+                // A due alarm comes after the messages, in a batch of its own.
+                Some(None) if alarm.is_due() => (batches.empty(), alarm.ring()),
+                _ => return Ok(()),
             };
             if self.stop.interrupt(reservation.check()).await.transpose()?.is_none() {
                 return Ok(());
             }
             let due = *began.get_or_insert_with(Instant::now) + TURN_TIME;
             self.report(name, batch.gap.as_ref().map(|gap| loss(name, gap).into()));
-            let ack = Ack::after(&batch, linked);
-            let (lease, cancellation) = (grant.lease().cloned(), reservation.lost().clone());
-            let delivery = Delivery { stream: name.clone(), batch, lease, attempt, cancellation };
-            if !self.handle(reservation, delivery).await? {
+            let mut ack = Ack::after(&batch, linked);
+            let delivery = Delivery {
+                stream: name.clone(),
+                batch,
+                lease: grant.lease().cloned(),
+                attempt,
+                cancellation: reservation.lost().clone(),
+                alarm: rung,
+                alarm_setter: alarm.open(rung.is_some()),
+            };
+            let is_finished = self.handle(reservation, delivery).await;
+            ack.alarm_at_ms = alarm.close();
+            if !is_finished? {
                 return Ok(());
             }
             reservation.note_finished(ack);
             let is_due = size == max_batch && Instant::now() >= due;
-            if batches.is_at_end() || (is_due && grant.lease().is_some()) {
+            let has_no_time = is_due && grant.lease().is_some();
+            let is_last = if batches.is_at_end() { !alarm.is_due() } else { has_no_time };
+            if is_last {
                 return Ok(());
             }
             if is_due || is_retry {

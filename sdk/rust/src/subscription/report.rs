@@ -5,7 +5,6 @@ use std::iter;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
-use serde_json::{Value, json};
 
 use super::{LinkedStream, RetryAfter};
 use crate::page::Batch;
@@ -31,6 +30,23 @@ pub(super) struct Ack {
     offset: String,
     #[serde(skip_serializing_if = "Option::is_none")]
     incarnation: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) alarm_at_ms: Option<u64>,
+}
+
+/// A report as the server gets it. Only a pool's wake is named by its `lease`.
+#[derive(Default, Serialize)]
+pub(super) struct ReportBody {
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) lease: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    acks: Option<Vec<Ack>>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    done: Option<bool>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) error: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    retry_after_ms: Option<u128>,
 }
 
 /// Why the turn of a pool's stream has failed.
@@ -44,17 +60,19 @@ impl Report {
         matches!(self, Self::Done(..) | Self::Release)
     }
 
-    /// A JSON object, without the members that name the wake.
-    pub(super) fn into_body(self) -> Value {
+    /// Without the members that name the wake.
+    pub(super) fn into_body(self) -> ReportBody {
+        let with =
+            |acks, done| ReportBody { acks: Some(acks), done: Some(done), ..ReportBody::default() };
         match self {
-            Self::Heartbeat => json!({ "acks": [], "done": false }),
-            Self::Ack(ack) => json!({ "acks": [ack], "done": false }),
-            Self::Done(acks, None) => json!({ "acks": acks, "done": true }),
+            Self::Heartbeat => with(Vec::new(), false),
+            Self::Ack(ack) => with(vec![ack], false),
+            Self::Done(acks, None) => with(acks, true),
             Self::Done(acks, Some(Failure { error, delay })) => {
                 let delay_ms = delay.map(|delay| delay.min(MAX_DELAY).as_micros().div_ceil(1000));
-                json!({ "acks": acks, "done": true, "error": error, "retry_after_ms": delay_ms })
+                ReportBody { error: Some(error), retry_after_ms: delay_ms, ..with(acks, true) }
             }
-            Self::Release => json!({}),
+            Self::Release => ReportBody::default(),
         }
     }
 }
@@ -64,7 +82,7 @@ impl Ack {
         // The server knows the incarnation if the wake names it.
         let incarnation = batch.incarnation.as_ref().filter(|_| linked.incarnation.is_none());
         let (stream, offset) = (linked.stream.clone(), batch.offset.clone());
-        Self { stream, offset, incarnation: incarnation.cloned() }
+        Self { stream, offset, incarnation: incarnation.cloned(), alarm_at_ms: None }
     }
 }
 

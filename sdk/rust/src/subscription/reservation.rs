@@ -11,7 +11,7 @@ use parking_lot::Mutex;
 use tokio::runtime::Handle;
 use tokio::time::{Instant, sleep, sleep_until, timeout, timeout_at};
 
-use super::grant::{Grant, Holding};
+use super::grant::Grant;
 use super::report::{Ack, Acknowledged, Failure, Report};
 use crate::cancellation::{CancelOnDrop, Cancellation};
 use crate::error::{HeadwaterError, Result};
@@ -32,7 +32,8 @@ pub(super) struct Reservation {
 
 struct State {
     grant: Grant,
-    /// That of a webhook is unknown at first, and if the credential cannot show the subscription.
+    /// The length of a webhook's lease is unknown at first, and stays so if the credential cannot
+    /// show the subscription.
     length: OnceLock<Duration>,
     /// `None` before the first callback of a webhook, which may have waited for a long time.
     extended_at: Mutex<Option<Instant>>,
@@ -46,9 +47,10 @@ struct State {
 
 impl Reservation {
     pub(super) fn new(grant: Grant) -> Self {
+        let received_at = grant.stream().map_or_else(Instant::now, |stream| stream.received_at);
         let state = Arc::new(State {
             length: grant.claimed_for.map(OnceLock::from).unwrap_or_default(),
-            extended_at: Mutex::new(grant.claimed_for.map(|_| Instant::now())),
+            extended_at: Mutex::new(grant.claimed_for.map(|_| received_at)),
             lost: grant.lease().map(|lease| lease.cancellation().clone()).unwrap_or_default(),
             is_ending: AtomicBool::new(false),
             next_wake: OnceLock::new(),
@@ -88,9 +90,11 @@ impl Reservation {
     }
 
     /// Keeps the ack of a finished batch for the next [`Self::save`] of its stream.
-    pub(super) fn note_finished(&self, ack: Ack) {
+    pub(super) fn note_finished(&self, mut ack: Ack) {
         let mut unsaved = self.unsaved.lock();
-        unsaved.retain(|earlier| earlier.stream != ack.stream);
+        if let Some(index) = unsaved.iter().position(|earlier| earlier.stream == ack.stream) {
+            ack.alarm_at_ms = ack.alarm_at_ms.or(unsaved.remove(index).alarm_at_ms);
+        }
         unsaved.push(ack);
     }
 
@@ -212,10 +216,7 @@ impl State {
 
     /// They go on after a cancellation, since a blocking handler can take long to return.
     async fn send_heartbeats(&self) {
-        let origin = match &self.grant.holding {
-            Holding::Subscription(_) => Instant::now(),
-            Holding::Stream { requests, .. } => requests.created_at,
-        };
+        let origin = self.grant.stream().map_or_else(Instant::now, |it| it.requests.created_at);
         let mut open = FuturesUnordered::new();
         while self.next_wake.get().is_none() {
             let interval = self.length() / HEARTBEATS_PER_LEASE;

@@ -4,63 +4,78 @@
 
 use std::collections::HashMap;
 use std::sync::Arc;
+use std::time::Duration;
 
-use futures_util::future::join_all;
 use http::Method;
-use serde::Deserialize;
-use serde_json::{Value, json};
-use tokio::time::Instant;
+use serde_json::json;
+use tokio::runtime::Handle;
+use tokio::sync::oneshot;
+use tokio::time::{Instant, timeout};
 
 use super::combiner::Combiner;
-use super::report::{Acknowledged, Report};
+use super::options::Stop;
+use super::pool_acks::{self, Claim, PoolWake};
+use super::report::{Acknowledged, Report, ReportBody};
 use super::{AsyncSubscription, LinkedStream};
-use crate::error::{HeadwaterError, Result};
-use crate::lease::Lease;
+use crate::error::Result;
 use crate::page::Batch;
 use crate::read_many::{BODY_DEADLINE, Cursor, ReadMany};
 use crate::request::Request;
-use crate::response::{broken_off, refusal, silence};
-use crate::retry::Patience;
+use crate::response::{broken_off, silence};
 
-type Reports = Arc<Combiner<Value, Result<Acknowledged>>>;
+type Reports<C = ReportBody> = Arc<Combiner<C, Result<Acknowledged>>>;
+
+/// Where a slot gets the wake that the last ack of its turn has claimed.
+pub(super) type Refill = oneshot::Sender<NextWake>;
 
 pub(super) struct SlotRequests {
     /// All heartbeats are timed from it, so that they are due together.
     pub(super) created_at: Instant,
     reads: Arc<Combiner<LinkedStream, Option<Batch>>>,
-    acks: Reports,
+    acks: Reports<(ReportBody, Option<Refill>)>,
     /// A rate limit or a full disk would refuse them in a request with acks.
     heartbeats: Reports,
     releases: Reports,
 }
 
-#[derive(Deserialize)]
-struct Results {
-    results: Vec<WakeResult>,
+/// A wake on its way to a slot. It is released if it is dropped before a slot has taken it.
+pub(super) struct NextWake {
+    wake: Option<PoolWake>,
+    releases: Reports,
+    runtime: Handle,
 }
 
-#[derive(Deserialize)]
-struct WakeResult {
-    status: u16,
-    code: Option<String>,
-    detail: Option<String>,
-    #[serde(flatten)]
-    acknowledged: Acknowledged,
+/// Sends acks, and claims for the slots that they free.
+struct Acks {
+    request: Request,
+    worker: String,
+    stop: Stop,
+    releases: Reports,
 }
 
 impl SlotRequests {
-    pub(super) fn new(pool: &AsyncSubscription) -> Self {
+    pub(super) fn new(pool: &AsyncSubscription, worker: &str, stop: &Stop) -> Self {
         let reports = |resource| {
-            let request = pool.request(Method::POST, resource).patience(Patience::Unlimited);
-            Combiner::new(move |wakes| send_reports(request.clone(), wakes))
+            let request = pool.request(Method::POST, resource);
+            Combiner::new(move |reports: Vec<_>| {
+                let request = request.clone();
+                async move { pool_acks::send(&request, &reports, None).await.0 }
+            })
         };
         let route = Arc::new(ReadMany::new(&pool.session, &pool.scope, false));
+        let releases = reports("/release");
+        let acks = Arc::new(Acks {
+            request: pool.request(Method::POST, "/ack"),
+            worker: worker.to_owned(),
+            stop: stop.clone(),
+            releases: releases.clone(),
+        });
         Self {
             created_at: Instant::now(),
             reads: Combiner::new(move |streams| read_pages(route.clone(), streams)),
-            acks: reports("/ack"),
+            acks: Combiner::new(move |calls| acks.clone().send(calls)),
             heartbeats: reports("/ack"),
-            releases: reports("/release"),
+            releases,
         }
     }
 
@@ -69,18 +84,67 @@ impl SlotRequests {
         self.reads.call(linked.clone(), 0).await.flatten()
     }
 
-    /// Retries without a limit.
-    pub(super) async fn send(&self, lease: &Lease, report: Report) -> Result<Acknowledged> {
-        let reports = match report {
-            Report::Heartbeat => &self.heartbeats,
-            Report::Ack(_) | Report::Done(..) => &self.acks,
-            Report::Release => &self.releases,
+    /// Retries without a limit. With `refill`, an ack also claims the slot's next wake.
+    pub(super) async fn send(
+        &self,
+        lease: &str,
+        report: Report,
+        refill: Option<Refill>,
+    ) -> Result<Acknowledged> {
+        let result = match report {
+            Report::Heartbeat => self.heartbeats.call(body_of(lease, report), 0).await,
+            Report::Release => self.releases.call(body_of(lease, report), 0).await,
+            Report::Ack(_) | Report::Done(..) => {
+                let body = body_of(lease, report);
+                let text_bytes = body.error.as_ref().map_or(0, |it| json!(it).to_string().len());
+                self.acks.call((body, refill), text_bytes).await
+            }
         };
-        let mut wake = report.into_body();
-        wake["lease"] = lease.as_str().into();
-        let text_bytes = wake.get("error").map_or(0, |error| error.to_string().len());
-        reports.call(wake, text_bytes).await.unwrap_or_else(|| Err(broken_off()))
+        result.unwrap_or_else(|| Err(broken_off()))
     }
+}
+
+impl Acks {
+    async fn send(
+        self: Arc<Self>,
+        calls: Vec<(ReportBody, Option<Refill>)>,
+    ) -> Vec<Result<Acknowledged>> {
+        let (reports, refills): (Vec<_>, Vec<_>) = calls.into_iter().unzip();
+        let limit = refills.iter().flatten().filter(|refill| !refill.is_closed()).count();
+        let claim = Claim { worker: &self.worker, limit };
+        let claim = (limit > 0 && !self.stop.is_requested()).then_some(claim);
+        let (results, wakes) = pool_acks::send(&self.request, &reports, claim).await;
+        let mut refills = refills.into_iter().flatten().filter(|refill| !refill.is_closed());
+        for wake in wakes {
+            let (releases, runtime) = (self.releases.clone(), Handle::current());
+            let next = NextWake { wake: Some(wake), releases, runtime };
+            drop(refills.next().map(|refill| refill.send(next)));
+        }
+        results
+    }
+}
+
+impl NextWake {
+    pub(super) fn take(mut self) -> Option<PoolWake> {
+        self.wake.take()
+    }
+}
+
+impl Drop for NextWake {
+    fn drop(&mut self) {
+        let Some(PoolWake { lease, lease_ttl_ms, .. }) = self.wake.take() else { return };
+        let releases = self.releases.clone();
+        self.runtime.spawn(async move {
+            let release = releases.call(body_of(&lease, Report::Release), 0);
+            drop(timeout(Duration::from_millis(lease_ttl_ms), release).await);
+        });
+    }
+}
+
+fn body_of(lease: &str, report: Report) -> ReportBody {
+    let mut body = report.into_body();
+    body.lease = Some(lease.to_owned());
+    body
 }
 
 /// Returns no results if each stream has to send its own request.
@@ -108,28 +172,4 @@ async fn read_pages(route: Arc<ReadMany>, streams: Vec<LinkedStream>) -> Vec<Opt
 fn cursor(linked: &LinkedStream) -> Cursor<'_> {
     let incarnation = linked.incarnation.as_deref();
     Cursor { stream: &linked.stream, offset: &linked.acked_offset, incarnation }
-}
-
-async fn send_reports(request: Request, wakes: Vec<Value>) -> Vec<Result<Acknowledged>> {
-    match exchange(&request, &wakes).await {
-        Ok(results) => results,
-        // The refusal may be about only one of them.
-        Err(error) if wakes.len() > 1 && matches!(error.status(), Some(400 | 413)) => {
-            let alone = join_all(wakes.chunks(1).map(|wake| exchange(&request, wake))).await;
-            alone.into_iter().flat_map(|it| it.unwrap_or_else(|error| vec![Err(error)])).collect()
-        }
-        Err(error) => vec![Err(error); wakes.len()],
-    }
-}
-
-async fn exchange(request: &Request, wakes: &[Value]) -> Result<Vec<Result<Acknowledged>>> {
-    let Results { results } = request.clone().json_body(&json!({ "wakes": wakes })).json().await?;
-    if results.len() != wakes.len() {
-        return Err(HeadwaterError::bad_connection("the response has no result for each wake"));
-    }
-    let result = |WakeResult { status, code, detail, acknowledged }| match status {
-        ..300 => Ok(acknowledged),
-        _ => Err(refusal(status, code, detail.unwrap_or_default(), None)),
-    };
-    Ok(results.into_iter().map(result).collect())
 }

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, HashMap};
 use std::io::{Write as _, stdout};
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -62,6 +62,7 @@ pub(crate) struct Call {
     pub(crate) max_batch: Option<usize>,
     handler_url: Option<String>,
     fail_at: Option<Value>,
+    alarms: HashMap<String, Option<u64>>,
     error: String,
     retry_after_ms: Option<u64>,
     lease: Option<String>,
@@ -228,8 +229,14 @@ impl Call {
         self.lease.as_deref().map(Lease::from)
     }
 
-    /// Fails if the batch has the message `fail_at`.
+    /// Sets the `alarms` of the batch, and fails if it has the message `fail_at`.
     pub(crate) fn check_delivery(&self, delivery: &Delivery) -> Result<(), BoxError> {
+        let texts = delivery.batch.messages.iter().map(|it| String::from_utf8_lossy(&it.0).into());
+        for key in texts.chain(delivery.alarm.map(|time| unix_ms(time).to_string())) {
+            if let Some(micros) = self.alarms.get(&key) {
+                delivery.set_alarm(micros.map(|it| UNIX_EPOCH + Duration::from_micros(it)))?;
+            }
+        }
         let has = |bad: &Value| delivery.batch.messages.contains(&bad.clone().into());
         match self.retry_after_ms {
             _ if !self.fail_at.as_ref().is_some_and(has) => Ok(()),
@@ -247,8 +254,12 @@ impl Call {
         self.send("item", &changes.streams.iter().map(|it| it.stream_id.as_str()).collect());
     }
 
-    pub(crate) fn send_delivery(&self, Delivery { stream, batch, .. }: &Delivery) {
-        self.send("item", &json!({ "stream": stream, "messages": self.shown(&batch.messages) }));
+    pub(crate) fn send_delivery(&self, Delivery { stream, batch, alarm, .. }: &Delivery) {
+        let mut item = json!({ "stream": stream, "messages": self.shown(&batch.messages) });
+        if let Some(time) = alarm {
+            item["alarm"] = json!(unix_ms(*time));
+        }
+        self.send("item", &item);
     }
 
     pub(crate) fn send_error(&self, error: &BoxError) {
@@ -325,4 +336,8 @@ impl State for Events {
 impl VersionedState for Events {
     const STATE_NAME: &str = "events";
     const VERSION: u64 = 1;
+}
+
+fn unix_ms(time: SystemTime) -> u128 {
+    time.duration_since(UNIX_EPOCH).unwrap_or_default().as_millis()
 }

@@ -133,7 +133,8 @@ function positionsOf<T>(streams: Member<T>[]): object {
   return positions
 }
 
-function receive<T>(stream: Member<T>, result?: Entry): void {
+/** Adds the messages of `result` to the stream's batch, and moves its start. */
+export function receive<T>(stream: Member<T>, result?: Entry): void {
   const { entry, start, batch: earlier } = stream
   const codec = entry.content_type === JSON_TYPE ? JSON_CODEC : new Codec(entry.content_type)
   stream.start = undefined

@@ -4,16 +4,17 @@ import { jsonBody, utf8 } from "../codec.js"
 import { ForeignResponse, hasCode, refusal } from "../errors.js"
 import type { Consumer, Request } from "../http/connection.js"
 import { readAll, readJson } from "../http/incoming.js"
+import type { Entry } from "../read/entry.js"
 import { batched } from "./batched.js"
 import { type Context, unlimitedRetries } from "./context.js"
 import type { Failure } from "./failure.js"
 import { Heartbeats } from "./heartbeats.js"
 import type { HeldWake } from "./held-wake.js"
 import { Pauses } from "./pauses.js"
-import type { Wake } from "./wake.js"
+import type { PoolWake, Wake } from "./wake.js"
 
-/** The server's limit. */
-const MAX_BODY_BYTES = 256 << 10
+/** The server's limit for a body, less what a claim with the longest name of a worker takes. */
+const MAX_BODY_BYTES = 254 << 10
 /** So many wakes of a pool fit into a body, unless they have errors. */
 const MAX_WAKES = 200
 const BYTES_PER_WAKE = Math.floor(MAX_BODY_BYTES / MAX_WAKES)
@@ -21,7 +22,7 @@ const BYTES_PER_WAKE = Math.floor(MAX_BODY_BYTES / MAX_WAKES)
 const POOL_WAKE_ENDED = ["FENCED", "SUBSCRIPTION_NOT_FOUND"]
 const WAKE_ENDED = ["FENCED", "TOKEN_EXPIRED", "TOKEN_INVALID"]
 
-export type Ack = { stream: string; offset: string; incarnation?: string }
+export type Ack = { stream: string; offset: string; incarnation?: string; alarm_at_ms?: number }
 
 /** Each call also renews the wake's lease, or marks it as lost. */
 export interface Acks {
@@ -33,17 +34,27 @@ export interface Acks {
   release(wake: HeldWake): Promise<unknown>
 }
 
+/** An acknowledgement that ends turns also claims the next streams for their slots. */
+export interface Refill {
+  /** The member `claim` of a request that ends so many turns. */
+  claimFor(ending: number): object | undefined
+  /** `entries` has the first messages of some of the wakes. */
+  receive(wakes: PoolWake[], entries?: Entry[]): void
+}
+
 type Update = { wake: HeldWake; acks?: Ack[]; done?: boolean; failure?: Failure }
 type Result = { status: number; code?: string; detail?: string }
+/** A server of an older version ignores a claim, and sends no `wakes`. */
+type Results = { results: Result[]; wakes?: PoolWake[]; streams?: Entry[] }
 
 /** For one wake of a webhook or of a wake stream, whose streams share requests. */
 export function acksOfWake(context: Context, route: string, { id, generation, token }: Wake): Acks {
   async function send(updates: Update[], signal?: AbortSignal): Promise<void> {
     const { wake, done } = updates.at(-1) as Update
     const acks = updates.flatMap(({ acks = [] }) => acks)
-    const request = { ...jsonBody({ wake_id: id, generation, acks, done }), token, signal }
+    const request = () => ({ ...jsonBody({ wake_id: id, generation, acks, done }), token })
     const sentAt = performance.now()
-    await post(context, route, [wake], WAKE_ENDED, request, readAll)
+    await post(context, route, [wake], WAKE_ENDED, request, readAll, signal)
     wake.renew(sentAt)
   }
   const shared = batched(send)
@@ -58,20 +69,24 @@ export function acksOfWake(context: Context, route: string, { id, generation, to
 }
 
 /** For all wakes that a worker has of a pool. They share requests. */
-export function acksOfPool(context: Context): Acks {
+export function acksOfPool(context: Context, refill: Refill): Acks {
   /** Returns the refusal of each update, if it has one. */
   async function send(route: string, updates: Update[], signal?: AbortSignal): Promise<unknown[]> {
     const wakes = updates.map(({ wake }) => wake)
-    const request = { ...jsonBody({ wakes: updates.map(toElement) }), limit: context.limit, signal }
-    const consume: Consumer<Result[]> = async (incoming) => {
-      const { results } = await readJson<{ results?: Result[] }>(incoming)
-      if (results?.length === wakes.length) return results
+    const request = () => {
+      const claim = refill.claimFor(takeSlots(updates))
+      return { ...jsonBody({ wakes: updates.map(toElement), claim }), limit: context.limit }
+    }
+    const consume: Consumer<Results> = async (incoming) => {
+      const response = await readJson<Results>(incoming)
+      if (response.results?.length === wakes.length) return response
       throw new ForeignResponse("has no result for each wake")
     }
     const sentAt = performance.now()
-    const results = await post(context, route, wakes, POOL_WAKE_ENDED, request, consume)
+    const response = await post(context, route, wakes, POOL_WAKE_ENDED, request, consume, signal)
+    if (response.wakes) refill.receive(response.wakes, response.streams)
     return wakes.map((wake, index) => {
-      const { status, code, detail = "" } = results[index] as Result
+      const { status, code, detail = "" } = response.results[index] as Result
       const error = code && refusal(status, code, detail)
       if (!error) wake.renew(sentAt)
       else if (hasCode(error, ...POOL_WAKE_ENDED)) wake.lose(error)
@@ -106,6 +121,16 @@ function toElement({ wake, acks, done, failure }: Update): object {
   return { lease: wake.lease, acks, done, ...failure }
 }
 
+/**
+ * Counts the slots that a request frees, each only once. So a retry claims nothing, and a response
+ * that is lost again and again strands no further wakes.
+ */
+function takeSlots(updates: Update[]): number {
+  const ending = updates.filter(({ wake, done }) => done && !wake.hasClaimedNext)
+  for (const { wake } of ending) wake.hasClaimedNext = true
+  return ending.length
+}
+
 function maxBytesOf({ failure }: Update): number {
   return BYTES_PER_WAKE + (failure ? utf8(JSON.stringify(failure)).length : 0)
 }
@@ -119,19 +144,22 @@ async function post<R>(
   route: string,
   wakes: HeldWake[],
   endingCodes: string[],
-  request: Request,
+  nextAttempt: () => Request,
   consume: Consumer<R>,
+  signal?: AbortSignal,
 ): Promise<R> {
   const { session, address, stop } = context
   const retries = unlimitedRetries(context)
   const onRetry = (error: unknown) => {
-    if ((stop.aborted && !request.signal) || wakes.every(({ isOver }) => isOver)) throw error
-    if (!request.signal) for (const wake of wakes) wake.hasRepeatedEnd = wake.isEnding
+    if ((stop.aborted && !signal) || wakes.every(({ isOver }) => isOver)) throw error
+    if (!signal) for (const wake of wakes) wake.hasRepeatedEnd = wake.isEnding
     retries.onRetry(error)
   }
   try {
-    const retried = { ...request, ...retries, method: "POST", onRetry }
-    return await session.open(`${address.path}/${route}`, retried, consume)
+    const retried = { ...retries, method: "POST", onRetry, signal }
+    return await session.retry(retried, () =>
+      session.attempt(`${address.path}/${route}`, { ...retried, ...nextAttempt() }, consume),
+    )
   } catch (error) {
     if (hasCode(error, ...endingCodes)) for (const wake of wakes) wake.lose(error)
     throw error

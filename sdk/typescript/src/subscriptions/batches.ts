@@ -21,8 +21,10 @@ import type { Cursor } from "./wake.js"
 /** A page has room for a whole batch of messages of this size. */
 const PAGE_BYTES_PER_MESSAGE = 4 << 10
 
+type First = Batch<unknown> | undefined
+
 /** A stream of a wake. `first` has its first messages, if a shared request returns them. */
-export type Pending = { cursor: Cursor; first?: Promise<Batch<unknown> | undefined> }
+export type Pending = { cursor: Cursor; first?: First | Promise<First> }
 
 /** Its messages stay encoded until their batch is due, since a turn can end before the page. */
 interface Page {
@@ -42,7 +44,7 @@ export const pageBytes = ({ maxBatch }: Context): number =>
 
 export class Batches {
   /** Later messages come with the next wake, so that a busy stream does not starve the others. */
-  isAtEnd = false
+  isAtEnd: boolean
   readonly #context: Context
   readonly #wake: HeldWake
   readonly #cursor: Cursor
@@ -60,6 +62,14 @@ export class Batches {
     this.#first = first
     this.#offset = cursor.offset
     this.#gap = cursor.gap
+    // An alarm can wake a stream without messages.
+    this.isAtEnd = !cursor.isPending
+  }
+
+  /** A batch without messages, after the last one. */
+  empty(): Batch<unknown> {
+    const { incarnation } = this.#cursor
+    return { messages: [], offset: this.#offset, incarnation, upToDate: true, closed: false }
   }
 
   /** The next `size` messages, or fewer at the end of a page. */

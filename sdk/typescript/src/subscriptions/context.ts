@@ -20,6 +20,19 @@ export interface WorkBatch<T> extends Batch<T> {
    * lease. Five attempts can take only 15 seconds, and a restart of the server resets the count.
    */
   attempt?: number
+  /**
+   * Only in a pool: the time of the stream's alarm, if that is due. It comes in a batch without
+   * messages, after those that were pending. The alarm is cleared when the handler returns.
+   */
+  alarm?: Date
+  /**
+   * In a pool, sets or replaces the stream's one alarm, or clears it with `null`. A number is in
+   * Unix milliseconds. The alarm is stored with the acknowledgement of this batch, so a handler
+   * that throws sets none.
+   *
+   * @throws `TypeError` outside a pool, and `UPGRADE_INCOMPLETE` with a server before 0.14.0.
+   */
+  setAlarm: (time: Date | number | null | undefined) => void
 }
 
 /**
@@ -40,7 +53,7 @@ export interface ProcessOptions extends CallOptions {
   /**
    * Gets the handler's exceptions, `FENCED` for each lost lease, `OFFSET_TRIMMED` for each gap, and
    * each `FOREIGN_RESPONSE` to a request. `stream` has the id and the attempt of the batch, unless
-   * the error is not about one stream. Default: `console.error`.
+   * the error is not about one stream. Default: `console.error`, or a warning for `RetryAfter`.
    */
   onError?: (error: unknown, stream: { id?: string; attempt?: number }) => void
   /** For a webhook, the `leaseMs` of the subscription. Default: 30,000. */
@@ -49,7 +62,10 @@ export interface ProcessOptions extends CallOptions {
 
 /** The options of `Subscription.work`. */
 export interface WorkOptions extends Omit<ProcessOptions, "leaseMs"> {
-  /** The name that the server shows as the holder of a lease. Default: a random id. */
+  /**
+   * The name that the server shows as the holder of a lease. Default: the host's name and the
+   * process id in Node.js and Bun, and elsewhere a random id.
+   */
   worker?: string
 }
 

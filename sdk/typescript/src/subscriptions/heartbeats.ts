@@ -62,6 +62,7 @@ export class Heartbeats {
     this.#requests ??= standardController()
     const send = (signal: AbortSignal) => this.#send(wakes, signal)
     // A lease that no heartbeat extends is lost by its own timer.
+    for (const wake of wakes) wake.watch()
     this.#open = withDeadline(usefulMs, this.#requests.signal, send).catch(() => {})
   }
 }

@@ -16,12 +16,13 @@ export class HeldWake implements HeldLease {
   hasRepeatedEnd = false
   /** The request that ends the lease has begun. */
   isEnding = false
+  /** A request has claimed a stream for the slot of this wake, so no later one may. */
+  hasClaimedNext = false
   readonly #stopListening: () => void
   readonly #onCancel = new Set<(reason: unknown) => void>()
   #controller?: AbortController
-  #renewedAt = -Infinity
+  #renewedAt = performance.now()
   #expiry?: ReturnType<typeof setTimeout>
-  readonly #expire = () => this.lose(unreachable(new Timeout()))
 
   /** Only the wakes of a pool have a `lease` and an `attempt`. */
   constructor(
@@ -31,7 +32,6 @@ export class HeldWake implements HeldLease {
     public attempt?: number,
   ) {
     this.#stopListening = onAbort(stop, () => this.#cancel(stop?.reason))
-    this.renew(performance.now())
     if (lease) heldLeases.set(lease, this)
   }
 
@@ -52,10 +52,14 @@ export class HeldWake implements HeldLease {
   renew(sentAt: number): void {
     if (this.isOver || sentAt <= this.#renewedAt) return
     this.#renewedAt = sentAt
+    if (this.#expiry) this.watch()
+  }
+
+  /** Loses the lease as soon as its time has passed. Most wakes end before they need this timer. */
+  watch(): void {
+    const restMs = this.#renewedAt + this.leaseMs - performance.now()
     clearTimeout(this.#expiry)
-    this.#expiry = unref(
-      setTimeout(this.#expire, timerMs(sentAt + this.leaseMs - performance.now())),
-    )
+    this.#expiry = unref(setTimeout(() => this.#expire(), timerMs(restMs)))
   }
 
   /** Loses the lease if its time has passed. The timer cannot fire while handlers block. */
@@ -81,6 +85,10 @@ export class HeldWake implements HeldLease {
     const flushed = [...this.writers].map((writer) => writer.flush())
     this.writers.clear()
     await Promise.all(flushed)
+  }
+
+  #expire(): void {
+    this.lose(unreachable(new Timeout()))
   }
 
   #cancel(reason: unknown): void {

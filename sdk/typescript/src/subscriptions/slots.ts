@@ -7,16 +7,14 @@ import type { HeldWake } from "./held-wake.js"
 
 /** The server's limit for one claim. */
 const MAX_CLAIMED = 500
-/** A slot takes its next stream while the lease of the previous one is being ended. */
-const LEASES_PER_SLOT = 2
 
+/** A turn has its slot until its lease has ended. */
 export class Slots {
   readonly #concurrency: number
   /** The slots in use. They are fewer after leases have run out. */
   #count: number
   #busy = 0
-  #leases = 0
-  #onChange?: () => void
+  #onFree?: () => void
 
   constructor(concurrency: number) {
     this.#concurrency = concurrency
@@ -25,36 +23,30 @@ export class Slots {
 
   /** Waits for a free slot, and returns the limit for a claim. */
   async free(signal: AbortSignal): Promise<number> {
-    while (this.#free < 1) {
+    while (this.#busy >= this.#count) {
       const changed = new Promise<void>((resolve) => {
-        this.#onChange = resolve
+        this.#onFree = resolve
       })
       // Slots that become free together share a claim.
       await unlessAborted(changed, signal).then(afterPendingWork)
     }
-    return Math.min(this.#free, MAX_CLAIMED)
+    return Math.min(this.#count - this.#busy, MAX_CLAIMED)
   }
 
-  /** `run` calls its argument once, when it no longer needs the slot. */
-  async use(wake: HeldWake, run: (onHandled: () => void) => Promise<boolean>): Promise<void> {
+  /** How many of the slots whose turns are about to end can take another stream. */
+  refillable(ending: number): number {
+    return ending - Math.max(this.#busy - this.#count, 0)
+  }
+
+  /** Returns the function that frees the slot. */
+  take(wake: HeldWake): (hasSucceeded: boolean) => void {
     const half = Math.ceil(this.#count / 2)
     this.#busy++
-    this.#leases++
-    try {
-      const hasSucceeded = await run(() => {
-        // Too many handlers may have blocked the event loop one after another.
-        if (isTimeout(wake.loss)) this.#count = Math.min(this.#count, half)
-        this.#busy--
-        this.#onChange?.()
-      })
-      if (hasSucceeded && !wake.loss && this.#count < this.#concurrency) this.#count++
-    } finally {
-      this.#leases--
-      this.#onChange?.()
+    return (hasSucceeded) => {
+      // Too many handlers may have blocked the event loop one after another.
+      if (isTimeout(wake.loss)) this.#count = Math.min(this.#count, half)
+      else if (hasSucceeded && !wake.loss && this.#count < this.#concurrency) this.#count++
+      if (--this.#busy < this.#count) this.#onFree?.()
     }
-  }
-
-  get #free(): number {
-    return Math.min(this.#count - this.#busy, LEASES_PER_SLOT * this.#count - this.#leases)
   }
 }

@@ -1,8 +1,10 @@
 /** Processes one wake of any type of subscription: read, call the handler, acknowledge. */
 
 import { HeadwaterError, hasCode, isTimeout, STREAM_ENDED } from "../errors.js"
+import type { Batch } from "../read/batch.js"
 import type { Gap } from "../read/retention.js"
 import type { Ack, Acks } from "./acks.js"
+import type { Alarm } from "./alarm.js"
 import { Batches, type Pending } from "./batches.js"
 import type { Context, WorkBatch } from "./context.js"
 import { type Failure, failureOf } from "./failure.js"
@@ -22,6 +24,7 @@ interface Progress {
 export class Turn {
   readonly #context: Context
   readonly #acks: Acks
+  readonly #alarm: Alarm
   /** The acknowledgements that go into the request that ends the lease. */
   readonly #last: Ack[] = []
   /** The streams whose batches come again if the lease is lost now. */
@@ -32,16 +35,18 @@ export class Turn {
     context: Context,
     acks: Acks,
     readonly wake: HeldWake,
+    alarm: Alarm,
   ) {
     this.#context = context
     this.#acks = acks
+    this.#alarm = alarm
   }
 
   /**
-   * Returns whether nothing has failed. It calls `onHandled` when the last handler has returned,
-   * and until then keeps the lease, even after the worker's stop.
+   * Returns whether nothing has failed. It keeps the lease until the last handler has returned,
+   * even after the worker's stop.
    */
-  async run(streams: Pending[], onHandled?: () => void): Promise<boolean> {
+  async run(streams: Pending[]): Promise<boolean> {
     const { wake } = this
     let unfinished = streams.length
     const process = async (stream: Pending) => {
@@ -58,7 +63,7 @@ export class Turn {
     }
     this.#acks.heartbeats.add(wake)
     try {
-      await forEachConcurrently(streams, this.#context.concurrency, process).finally(onHandled)
+      await forEachConcurrently(streams, this.#context.concurrency, process)
       await this.#endLease()
     } finally {
       wake.end()
@@ -71,55 +76,80 @@ export class Turn {
   async #deliver(batches: Batches, progress: Progress): Promise<void> {
     const { wake } = this
     const { maxBatch } = this.#context
+    const alarm = this.#alarm
+    const hasMore = () => !wake.cancellation && (!batches.isAtEnd || alarm.dueAt !== undefined)
     // A retry begins with one message and saves each batch, so it stops exactly at a bad message.
     const isRetry = (wake.attempt ?? 1) > 1
     let dueAt: number | undefined
-    for (let size = isRetry ? 1 : maxBatch; !wake.cancellation; ) {
-      const batch = await batches.next(size)
+    for (let size = isRetry ? 1 : maxBatch; hasMore(); size = Math.min(2 * size, maxBatch)) {
+      // A due alarm comes after the messages, in a batch of its own.
+      const rings = batches.isAtEnd
+      const batch = rings ? batches.empty() : await batches.next(size)
       dueAt ??= performance.now() + TURN_MS
-      const hasNews = batch.gap || batch.messages.length > 0
-      if (hasNews && !(await this.#handle({ id: progress.id, ...batch }))) return
-      progress.unsaved = {
-        stream: progress.id,
-        offset: batch.offset,
-        incarnation: batch.incarnation,
-      }
+      // The handler can change its batch.
+      const { offset, incarnation } = batch
+      const hasNews = rings || batch.gap || batch.messages.length > 0
+      if (hasNews && !(await this.#handle(progress.id, batch, rings))) return
+      const alarm_at_ms = alarm.take() ?? progress.unsaved?.alarm_at_ms
+      progress.unsaved = { stream: progress.id, offset, incarnation, alarm_at_ms }
+      if (rings || !hasMore()) return
       const isDue = size === maxBatch && performance.now() >= dueAt
-      if (batches.isAtEnd || wake.cancellation || (isDue && wake.lease)) return
-      if (isDue || isRetry) {
-        await this.#acks.send(wake, [progress.unsaved])
-        progress.unsaved = undefined
-        wake.attempt &&= 1
-      }
+      if (isDue && wake.lease && !batches.isAtEnd) return
+      if (isDue || isRetry) await this.#save(progress, progress.unsaved)
       if (isDue) dueAt = undefined
-      size = Math.min(2 * size, maxBatch)
     }
   }
 
+  async #save(progress: Progress, ack: Ack): Promise<void> {
+    const { wake } = this
+    progress.unsaved = undefined
+    try {
+      await this.#acks.send(wake, [ack])
+    } catch (error) {
+      // Only after a stop is it sent again. A refused one would also fail the last request.
+      if (wake.cancellation) progress.unsaved = ack
+      throw error
+    }
+    wake.attempt &&= 1
+  }
+
   /** Returns whether the batch may be acknowledged. */
-  async #handle(batch: WorkBatch<unknown>): Promise<boolean> {
+  async #handle(id: string, content: Batch<unknown>, rings: boolean): Promise<boolean> {
     const { wake } = this
     const { handler, running } = this.#context
     const { pauses } = this.#acks
     for (let pause = pauses.beforeHandler(); pause; pause = pauses.beforeHandler()) await pause
-    if (batch.gap && !wake.cancellation) this.#report(lossOf(batch.id, batch.gap), batch.id)
+    if (content.gap && !wake.cancellation) this.#report(lossOf(id, content.gap), id)
     if (wake.cancellation) return false
-    if (wake.lease) Object.assign(batch, { lease: wake.lease, attempt: wake.attempt })
+    const batch = this.#label(id, content, rings)
     const own = new HandlerSignal(wake)
+    this.#alarm.open(rings)
     const call = (async () => handler(batch, own.signal))()
     running.add(call)
     try {
       await call
+      this.#alarm.close()
       wake.checkExpiry()
       if (wake.writers.size > 0) await wake.flush()
       return !own.hasSeenStop && !wake.isOver
     } catch (error) {
-      this.#fail(error, batch.id)
+      this.#alarm.close()
+      this.#fail(error, id)
       return false
     } finally {
       running.delete(call)
       own.release()
     }
+  }
+
+  #label(id: string, content: Batch<unknown>, rings: boolean): WorkBatch<unknown> {
+    const { lease, attempt } = this.wake
+    const batch = content as WorkBatch<unknown>
+    batch.id = id
+    if (lease) Object.assign(batch, { lease, attempt })
+    if (rings) batch.alarm = new Date(Number(this.#alarm.dueAt))
+    // An enumerable function would keep the batch from being posted to another thread.
+    return Object.defineProperty(batch, "setAlarm", { value: this.#alarm.set })
   }
 
   async #endLease(): Promise<void> {
@@ -135,10 +165,17 @@ export class Turn {
     try {
       this.#reportLoss()
     } finally {
-      // Without it, the streams wait until the lease expires.
-      if (!hasCode(wake.cancellation?.reason, "FENCED"))
-        await this.#acks.release(wake).catch(() => {})
+      await this.#giveUp().catch(() => {})
     }
+  }
+
+  /** Ends the lease without acknowledgements, so that its streams need not wait for its expiry. */
+  async #giveUp(): Promise<void> {
+    const { wake } = this
+    if (hasCode(wake.cancellation?.reason, "FENCED")) return
+    // After a release, a pool would repeat a turn whose acknowledgement it has refused at once.
+    const isRefused = wake.lease && !wake.cancellation
+    await (isRefused ? this.#acks.send(wake, [], true, this.#failure) : this.#acks.release(wake))
   }
 
   #reportLoss(): void {

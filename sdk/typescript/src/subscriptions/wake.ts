@@ -58,6 +58,17 @@ export interface WireWake {
   streams: WireCursor[]
 }
 
+export type Claim = WireWake & { token: string; lease_ttl_ms: number }
+
+export interface PoolWake extends Claim {
+  streams: [WireCursor]
+  lease: string
+  attempt: number
+  /** A server without alarms sends neither of these two. */
+  alarm_at_ms?: number | null
+  alarm_due?: boolean
+}
+
 export function toCursor(cursor: WireCursor): Cursor {
   const { discarded, holder, leased_since: since, attempt } = cursor
   return {

@@ -9,12 +9,14 @@ import { RequestLimit } from "../http/request-limit.js"
 import { Backoff } from "../http/retry.js"
 import { encodeSegment } from "../path.js"
 import { GroupReader } from "../projection/group.js"
+import type { Entry } from "../read/entry.js"
 import { batches } from "../read/reader.js"
+import { hasNodeFetch } from "../runtime.js"
 import type { Session } from "../session.js"
 import { childController, onAbort, sleep, standardController, unlessAborted } from "../signals.js"
 import { randomId } from "../write/producer.js"
 import { type Acks, acksOfPool, acksOfWake } from "./acks.js"
-import type { Pending } from "./batches.js"
+import { Alarm } from "./alarm.js"
 import {
   type Address,
   type Context,
@@ -25,9 +27,10 @@ import {
 } from "./context.js"
 import { withFirstBatches } from "./first-batches.js"
 import { HeldWake } from "./held-wake.js"
+import { logError } from "./log.js"
 import { Slots } from "./slots.js"
 import { Turn } from "./turn.js"
-import { toCursor, toWake, type Wake, type WireCursor, type WireWake } from "./wake.js"
+import { type Claim, type PoolWake, toCursor, toWake, type Wake } from "./wake.js"
 
 /** A worker claims even without a wake event, which it may have missed or may not read. */
 const CLAIM_INTERVAL_MS = 5000
@@ -41,9 +44,6 @@ const RELEASE_MS = 1000
 const YOUNG_CLAIM_MS = 500
 const NOTHING_TO_CLAIM = ["NO_PENDING_WORK", "ALREADY_CLAIMED", "SUBSCRIPTION_PAUSED"]
 
-type Claim = WireWake & { token: string; lease_ttl_ms: number }
-type PoolWake = Claim & { streams: [WireCursor]; lease: string; attempt: number }
-
 /** One call of `work` or `process`. */
 export class Worker<T> {
   readonly #context: Context
@@ -51,7 +51,6 @@ export class Worker<T> {
   /** Aborted by the caller's signal, by a failure, and at the end of the call. */
   readonly #running: AbortController
   readonly #slots: Slots
-  readonly #poolAcks: Acks
   readonly #reader: GroupReader
   /** The results of the turns whose leases have not been ended. */
   readonly #turns = new Set<Promise<unknown>>()
@@ -83,13 +82,19 @@ export class Worker<T> {
       limit: new RequestLimit(session.timeoutMs),
     }
     this.#slots = new Slots(concurrency)
-    this.#poolAcks = acksOfPool(this.#context)
     this.#reader = new GroupReader(session, address.bucket && `/${encodeSegment(address.bucket)}`)
   }
 
   /** The response to each claim shows the type of the subscription. */
-  work(name = randomId()): Promise<void> {
+  work(name = defaultName()): Promise<void> {
     const { stop } = this.#context
+    const acks: Acks = acksOfPool(this.#context, {
+      claimFor: (ending) => {
+        const limit = stop.aborted ? 0 : this.#slots.refillable(ending)
+        return limit > 0 ? { worker: name, limit } : undefined
+      },
+      receive: (wakes, entries) => this.#startPoolTurns(acks, wakes, entries),
+    })
     const backoff = new Backoff()
     let idle: AbortController | undefined
     let following: Promise<void> | undefined
@@ -106,7 +111,7 @@ export class Worker<T> {
         const claim = await claiming
         if (claim && "wakes" in claim) {
           const restMs = claimedAt + MIN_EMPTY_CLAIM_MS - performance.now()
-          if (claim.wakes.length > 0) this.#startPoolTurns(claim.wakes)
+          if (claim.wakes.length > 0) this.#startPoolTurns(acks, claim.wakes)
           else if (restMs > 0) await sleep(restMs, stop)
           continue
         }
@@ -149,8 +154,10 @@ export class Worker<T> {
     if (this.#turns.size === 0) return
     // The wakes of the last claim get their turns first.
     await sleep(0)
-    const ended = Promise.allSettled(this.#turns)
-    const wait = (deadline: AbortSignal) => unlessAborted(ended, deadline)
+    const wait = async (deadline: AbortSignal) => {
+      // An acknowledgement from before the stop can bring wakes, whose turns release them.
+      while (this.#turns.size > 0) await unlessAborted(Promise.allSettled(this.#turns), deadline)
+    }
     await withDeadline(RELEASE_MS, undefined, wait).catch(() => {})
   }
 
@@ -188,17 +195,17 @@ export class Worker<T> {
     }
   }
 
-  #startPoolTurns(wakes: PoolWake[]): void {
+  #startPoolTurns(acks: Acks, wakes: PoolWake[], entries?: Entry[]): void {
+    const context = this.#context
     const cursors = wakes.map(({ streams }) => toCursor(streams[0]))
-    const streams = withFirstBatches(this.#context, this.#reader, cursors)
-    for (const [index, { lease_ttl_ms, lease, attempt }] of wakes.entries()) {
-      const wake = new HeldWake(lease_ttl_ms, this.#context.stop, lease, attempt)
-      const own = [streams[index] as Pending]
-      this.#slots
-        .use(wake, (onHandled) => this.#takeTurn(wake, this.#poolAcks, own, onHandled))
-        // Only `onError` can throw here, which ends the worker.
-        .catch((error) => this.#running.abort(error))
-    }
+    withFirstBatches(context, this.#reader, cursors, entries).forEach((stream, index) => {
+      const claimed = wakes[index] as PoolWake
+      const wake = new HeldWake(claimed.lease_ttl_ms, context.stop, claimed.lease, claimed.attempt)
+      const free = this.#slots.take(wake)
+      const turn = new Turn(context, acks, wake, new Alarm(claimed))
+      // Only `onError` can throw here, which ends the worker.
+      this.#track(turn.run([stream])).then(free, (error) => this.#running.abort(error))
+    })
   }
 
   async #followWakes(onWake: () => void): Promise<void> {
@@ -222,21 +229,21 @@ export class Worker<T> {
   #processWake(wake: Wake, route: string, leaseMs: number): Promise<boolean> {
     const streams = wake.streams.filter(({ isPending }) => isPending).map((cursor) => ({ cursor }))
     const acks = acksOfWake(this.#context, route, wake)
-    return this.#takeTurn(new HeldWake(leaseMs, this.#context.stop), acks, streams)
+    const held = new HeldWake(leaseMs, this.#context.stop)
+    return this.#track(new Turn(this.#context, acks, held, new Alarm()).run(streams))
   }
 
-  async #takeTurn(wake: HeldWake, acks: Acks, streams: Pending[], onHandled?: () => void) {
-    const result = new Turn(this.#context, acks, wake).run(streams, onHandled)
-    this.#turns.add(result)
-    try {
-      return await result
-    } finally {
-      this.#turns.delete(result)
-    }
+  #track(turn: Promise<boolean>): Promise<boolean> {
+    const forget = () => this.#turns.delete(turn)
+    this.#turns.add(turn)
+    turn.then(forget, forget)
+    return turn
   }
 }
 
-const logError: Context["onError"] = (error, { id, attempt }) => {
-  const place = id === undefined ? "" : ` of ${id}${attempt ? `, attempt ${attempt}` : ""}`
-  console.error("%s", `headwater: an error in the worker${place}:`, error)
+/** It leads an operator to the process. Deno would ask for a permission to name the host. */
+function defaultName(): string {
+  const process = hasNodeFetch() ? Reflect.get(globalThis, "process") : undefined
+  const host = process?.getBuiltinModule?.("os").hostname()
+  return host ? `${host}-${process?.pid}` : randomId()
 }

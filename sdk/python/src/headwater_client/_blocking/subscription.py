@@ -118,8 +118,8 @@ class Subscription:
                 it raises, the messages come again after a delay that grows to about 60 seconds, or
                 after that of `RetryAfter`. A pool then begins with a batch of one message, and
                 doubles the size. The batch also comes again if the handler has seen that it is
-                cancelled. With asyncio, it can be `async`. Each call has its own copy of the
-                context variables.
+                cancelled. With asyncio, it can be `async`. The context variables that it sets reach
+                no other stream.
             on_error: Gets the id of the stream and the error, which is otherwise logged. A lost
                 lease is the error `FENCED`, and a gap `OFFSET_TRIMMED`. Its own exception ends the
                 loop.

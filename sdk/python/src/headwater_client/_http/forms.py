@@ -59,7 +59,8 @@ def _is_refusal(response: Response) -> bool:
     if _type_of(response) == PROBLEM:
         # A stream can have that content type.
         return bool(response.body) or not _names_stream(response)
-    return response.error_code() is not None
+    # The results of an ack can have messages behind them, which can quote a refusal.
+    return not response.body.startswith(b'{"results":[') and response.error_code() is not None
 
 
 def _is_page(request: Request, response: Response) -> bool:

@@ -5,6 +5,7 @@ import math
 import time
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
+from typing import Any
 
 from .._errors import HeadwaterError
 from .._http import SLOWEST_UPLOAD_BYTES
@@ -48,9 +49,7 @@ class Unread:
         self.start = None
         if not result or result["status"] != 200:
             return
-        messages = result["messages"]
-        if "encoding" in result:
-            messages = [base64.b64decode(message) for message in messages]
+        messages = messages_in(result)
         times = result.get("times")
         if self.batch and self.batch.times:
             times = self.batch.times + (times or [])
@@ -68,6 +67,11 @@ class Unread:
         )
         if not self.batch.up_to_date:
             self.start = self.batch.offset
+
+
+def messages_in(result: Entry) -> list[Any]:
+    messages: list[Any] = result["messages"]
+    return list(map(base64.b64decode, messages)) if "encoding" in result else messages
 
 
 def groups(streams: Iterable[Unread]) -> Iterator[list[Unread]]:

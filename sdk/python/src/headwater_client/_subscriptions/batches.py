@@ -1,6 +1,7 @@
 """Reads one stream of a wake in pages, and cuts them into the batches of a handler."""
 
 from collections.abc import Callable
+from datetime import datetime
 from itertools import chain, pairwise
 from typing import Any
 
@@ -107,7 +108,8 @@ class Batches:
         lease: str | None,
     ) -> None:
         # Later messages come with the next wake, so that a busy stream does not delay the others.
-        self.is_at_end = False
+        # An alarm can wake a stream that has none.
+        self.is_at_end = not cursor.pending
         self._open = open_stream
         self._opened: AsyncStream | None = None
         self._cursor = cursor
@@ -125,7 +127,7 @@ class Batches:
         shared, self._first = self._first, None
         # A shared read has no lengths, so it cannot be cut.
         if shared and len(shared.messages) <= size:
-            return self._advance(self._labelled(shared, attempt))
+            return self._advance(shared if shared.lease else self._labelled(shared, attempt))
         try:
             self._page = page = self._page or await self._read()
             if self._is_text is None and page.may_be_inside_character(size):
@@ -148,6 +150,13 @@ class Batches:
         if page.is_used_up:
             self._page = None
         return self._advance(batch)
+
+    def empty(self, alarm: datetime, attempt: int | None) -> Batch:
+        """The batch of a due alarm, after the last one with messages."""
+        incarnation, lease = self._cursor.incarnation, self._lease
+        return Batch(
+            [], self._offset, True, False, incarnation, lease=lease, attempt=attempt, alarm=alarm
+        )
 
     def _labelled(self, shared: Batch, attempt: int | None) -> Batch:
         return Batch(

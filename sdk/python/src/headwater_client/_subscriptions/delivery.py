@@ -11,15 +11,16 @@ from contextvars import copy_context
 from functools import partial
 from typing import Any, TypeGuard
 
-from .._errors import Cancelled, HeadwaterError, log
+from .._errors import Cancelled, HeadwaterError
 from .._results import Batch, Cursor, Gap
 from .._session import Session
+from .alarm import Alarm
 from .batches import Batches
 from .common import NO_GENERATOR, Processing, linked_stream
-from .context import in_context
+from .failure import log_failure
 from .pauses import Pauses
 
-Ack = dict[str, str]
+Ack = dict[str, Any]
 
 # After so long, a stream's finished batches are acknowledged, and in a pool its turn ends.
 TURN_SECONDS = 1.0
@@ -40,9 +41,10 @@ class Delivery(ABC):
         pauses: Pauses,
         lease_seconds: float,
     ) -> None:
-        # Only the wakes of a pool have these two.
+        # Only the wakes of a pool have these three.
         self.lease: str | None = None
         self._attempt: int | None = None
+        self._alarm: Alarm | None = None
         self.lease_seconds = lease_seconds
         # The server has ended the lease, or has not confirmed it in time.
         self.is_lost = False
@@ -110,12 +112,13 @@ class Delivery(ABC):
     def _unsaved(self) -> list[Ack]:
         return [{"stream": name, "offset": offset} for name, offset in self._finished.items()]
 
-    def _watch_lease(self) -> None:
+    def watch_lease(self) -> None:
         """Loses the lease when its time has passed without a confirmation."""
+        self._end_watch()
         self._check_expiry()
         ends_at = self._confirmed_at + self.lease_seconds
         if not self.has_expired and ends_at < math.inf:
-            self._expiry = self._scheduler.loop.call_at(ends_at, self._watch_lease)
+            self._expiry = self._scheduler.loop.call_at(ends_at, self.watch_lease)
 
     def _check_expiry(self) -> None:
         if self._scheduler.loop.time() >= self._confirmed_at + self.lease_seconds:
@@ -171,8 +174,7 @@ class Delivery(ABC):
         if on_error := self._processing.on_error:
             await self._session.runtime.call(on_error, name, error)
         else:
-            attempt = f", attempt {self._attempt}" if self._attempt else ""
-            log.error("an error in the worker of %r%s", name, attempt, exc_info=error)
+            log_failure(name, self._attempt, error)
 
     async def _deliver(self, cursor: Cursor, first: Batch | None) -> None:
         """After a failure or a stop, `_finished` has what the last ack of the wake has to save."""
@@ -188,21 +190,31 @@ class Delivery(ABC):
             return batches.next_at_once(size, self._attempt) if is_plain else None
 
         self._check_interruption()
-        while batch := await batches.next(size, self._attempt):
+        while batch := (
+            self._ring(batches) if batches.is_at_end else await batches.next(size, self._attempt)
+        ):
             due_at = min(due_at, time.monotonic() + TURN_SECONDS)
             if batch.gap:
                 await self._report(name, _loss(name, batch.gap))
-            if batch.messages or batch.gap:
+            if batch.messages or batch.gap or batch.alarm:
                 await self._call_handler(name, batch, following)
             else:
                 self._finish(name, batch.offset)
             self._check_interruption()
             await self._flush()
             is_due = size == max_batch and time.monotonic() >= due_at
-            is_last = batches.is_at_end or (is_due and self.lease is not None)
+            if batches.is_at_end:
+                is_last = not self._alarm or self._alarm.due_at is None
+            else:
+                is_last = is_due and self.lease is not None
             if (is_last or is_due or is_retry) and not await self._save(name, is_last):
                 return
             size, due_at = min(2 * size, max_batch), math.inf if is_due else due_at
+
+    def _ring(self, batches: Batches) -> Batch | None:
+        """A due alarm comes after the messages, in a batch of its own."""
+        time = self._alarm.ring() if self._alarm else None
+        return batches.empty(time, self._attempt) if time else None
 
     async def _save(self, name: str, is_last: bool) -> bool:
         """Returns whether more batches of the stream follow."""
@@ -240,15 +252,19 @@ class Delivery(ABC):
             await asyncio.sleep(0)
         await self._pauses.before_handler()
         self._check_interruption()
-        context = copy_context()
-        result = context.run(self._processing.handler, name, batch)
+        result = self._start_handler(name, batch)
         if _must_be_awaited(result):
-            await (in_context(context, result) if inspect.iscoroutine(result) else result)
+            await result
             # The handler may have caught its cancellation, and skipped messages.
             self._check_interruption()
         # The timer cannot fire while handlers block.
         self._check_expiry()
         self._finish(name, batch.offset)
+
+    def _start_handler(self, name: str, batch: Batch) -> object:
+        if self._alarm:
+            self._alarm.is_in_handler = True
+        return self._processing.handler(name, batch)
 
     def _handle_in_thread(
         self, name: str, batch: Batch | None, following: Callable[[], Batch | None]
@@ -263,7 +279,7 @@ class Delivery(ABC):
                 raise Interrupted
             while batch:
                 try:
-                    result = copy_context().run(self._processing.handler, name, batch)
+                    result = copy_context().run(self._start_handler, name, batch)
                 except Cancelled:
                     if not has_seen_stop():
                         raise

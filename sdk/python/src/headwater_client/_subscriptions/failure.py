@@ -1,13 +1,17 @@
-"""What the last ack of a pool's turn tells the server about its failure."""
+"""What the server and the log are told about the failure of a turn."""
 
 import math
+import traceback
 from contextlib import suppress
 
+from .._errors import log
 from .._messages import to_utf8
 
 # These two are the server's limits.
 MAX_ERROR_BYTES = 512
 MAX_DELAY_SECONDS = 3600
+# A parser's error can quote all of its input, and is logged again at each attempt.
+MAX_LOGGED_LENGTH = 8000
 
 
 class RetryAfter(Exception):
@@ -38,3 +42,19 @@ def members_of(error: Exception) -> dict[str, object]:
     if isinstance(error, RetryAfter):
         members["retry_after_ms"] = math.ceil(1000 * min(error.seconds, MAX_DELAY_SECONDS))
     return members
+
+
+def log_failure(name: str, attempt: int | None, error: Exception) -> None:
+    place = f"{name!r}, attempt {attempt}" if attempt else repr(name)
+    if isinstance(error, RetryAfter):
+        log.warning("a delay of %s: %s", place, error)
+        return
+    parts = traceback.format_exception(error)
+    if max(map(len, parts)) <= MAX_LOGGED_LENGTH:
+        log.error("an error in the worker of %s", place, exc_info=error)
+    else:
+        log.error("an error in the worker of %s\n%s", place, "".join(map(_cut, parts)).rstrip())
+
+
+def _cut(part: str) -> str:
+    return part if len(part) <= MAX_LOGGED_LENGTH else f"{part[:MAX_LOGGED_LENGTH]} [...]\n"

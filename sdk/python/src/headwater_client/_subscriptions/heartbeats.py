@@ -62,6 +62,9 @@ class Heartbeats(Generic[Wake]):
         if self._scheduler.is_closed or not (wakes := list(self._wakes)):
             return
         self._schedule(min(wakes, key=lambda wake: wake.lease_seconds))
+        for wake in wakes:
+            # Most wakes end before they need this timer.
+            wake.watch_lease()
         self._keep_rounds(HEARTBEATS_PER_LEASE - 1)
         self._newest = []
         self._rounds.append(tasks := self._newest)

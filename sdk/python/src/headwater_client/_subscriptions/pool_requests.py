@@ -3,14 +3,14 @@
 import asyncio
 import json
 from collections import deque
-from dataclasses import dataclass, field
-from typing import Any, NamedTuple
+from functools import partial
+from typing import Any, NamedTuple, Protocol
 
-from .._errors import HeadwaterError, foreign, incomplete, refusal
-from .._http import json_request
+from .._errors import ClientClosed, HeadwaterError, foreign, incomplete, refusal
+from .._http import Response, json_request
 from .._http.retries import LIVE
-from .._messages import JSON, media_type
-from .._scheduler import Signal
+from .._messages import JSON, from_json_with_decimals, media_type
+from .._projection.feed import Entry
 from .._session import Session
 from .._write.joined import STATUSES_OF_CONTENT
 from .._write.spacing import spacing_seconds
@@ -18,8 +18,8 @@ from .delivery import Delivery
 from .heartbeats import MAX_REQUEST_WAKES
 
 LEASE_ENDED = ("FENCED", "SUBSCRIPTION_NOT_FOUND")
-# The server's limit.
-MAX_BODY_BYTES = 256 << 10
+# The server's limit, less what a claim with the longest name of a worker takes.
+MAX_BODY_BYTES = 254 << 10
 BYTES_PER_WAKE = MAX_BODY_BYTES // MAX_REQUEST_WAKES
 
 Result = dict[str, Any] | BaseException
@@ -30,91 +30,122 @@ class Element(NamedTuple):
 
     wake: Delivery
     body: dict[str, object]
+    # The request may claim another stream for the slot of this wake.
+    frees_slot: bool = False
 
     def max_bytes(self) -> int:
         error = self.body.get("error")
         return BYTES_PER_WAKE + (len(json.dumps(error)) if error else 0)
 
 
-async def send_wakes(session: Session, path: str, elements: list[Element]) -> list[Result]:
-    """One attempt. It tells each wake whether its lease is extended or has ended."""
+class Refill(Protocol):
+    """An ack that ends turns also claims the next streams for their slots."""
+
+    def claim_for(self, ending: int) -> dict[str, object] | None:
+        """The member `claim` of a request that ends so many turns."""
+
+    def receive(self, wakes: list[dict[str, Any]], entries: list[Entry], slots: int) -> None:
+        """`entries` has the first messages of some wakes. So many `slots` still wait for one."""
+
+
+async def send_wakes(
+    session: Session, path: str, elements: list[Element], claim: dict[str, object] | None = None
+) -> tuple[list[Result], dict[str, Any]]:
+    """One attempt. It tells each wake whether its lease is extended or has ended.
+
+    Returns the result of each wake, and the whole response.
+    """
     sent_at = session.scheduler.loop.time()
-    for wake, body in elements:
+    for wake, body, _ in elements:
         wake.ending_attempts += bool(body.get("done"))
+    request: dict[str, object] = {"wakes": [element.body for element in elements]}
+    if claim:
+        request["claim"] = claim
     try:
-        results = await _results_of(session, path, elements)
+        response = await session.send(json_request("POST", path, request))
+        answer = _parse(response)
+        results = _results_in(answer, len(elements), response.status)
     except HeadwaterError as error:
         if error.code not in LEASE_ENDED:
             raise
-        results = [error] * len(elements)
-    for (wake, body), result in zip(elements, results, strict=True):
+        results, answer = [error] * len(elements), {}
+    for (wake, body, _), result in zip(elements, results, strict=True):
         if isinstance(result, dict):
             wake.confirm(sent_at)
         elif isinstance(result, HeadwaterError) and result.code in LEASE_ENDED:
             wake.note_refusal(of_ending=bool(body.get("done")))
-    return results
+    return results, answer
 
 
-async def _results_of(session: Session, path: str, elements: list[Element]) -> list[Result]:
-    request = json_request("POST", path, {"wakes": [element.body for element in elements]})
-    response = await session.send(request)
-    content_type = media_type(response.headers.get("Content-Type", ""))
-    results = response.json().get("results") if content_type == JSON else None
-    if not (isinstance(results, list) and len(results) == len(elements)):
-        raise foreign("no result for each wake", response.status)
+def _parse(response: Response) -> dict[str, Any]:
+    if media_type(response.headers.get("Content-Type", "")) != JSON:
+        return {}
+    try:
+        return dict(response.json())
+    except ValueError:
+        # Python cannot hold one of the messages. Only that stream's own request may fail.
+        return {**from_json_with_decimals(response.body), "streams": []}
+
+
+def _results_in(answer: dict[str, Any], count: int, status: int) -> list[Result]:
+    results = answer.get("results")
+    if not (isinstance(results, list) and len(results) == count):
+        raise foreign("no result for each wake", status)
     return [
         each if each["status"] < 400 else refusal(each["detail"], each["status"], each["code"])
         for each in results
     ]
 
 
-@dataclass(slots=True)
-class _Ticket:
+class _Ticket(NamedTuple):
     element: Element
-    changed: Signal = field(default_factory=Signal)
-    result: Result | None = None
-    is_abandoned: bool = False
+    # It is cancelled if its turn no longer waits.
+    result: asyncio.Future[Result]
 
 
 class SharedRequests:
     """The requests of one route. As with appends, only one behind several open ones waits."""
 
-    def __init__(self, session: Session, path: str) -> None:
+    def __init__(self, session: Session, path: str, refill: Refill) -> None:
+        self.requests: set[asyncio.Task[None]] = set()
         self._session = session
         self._scheduler = session.scheduler
         self._path = path
+        self._refill = refill
         self._context = session.runtime.background_context()
         self._waiting: deque[_Ticket] = deque()
-        self._requests: set[asyncio.Task[None]] = set()
         self._sent_at = 0.0
         self._timer: asyncio.Handle | None = None
 
     async def send(self, element: Element) -> dict[str, Any]:
-        """Retries until it is cancelled."""
-        return await self._session.retry(lambda: self._attempt(_Ticket(element)), LIVE)
+        """Retries until it is cancelled.
+
+        A retry claims nothing, so a response that is lost again and again strands no further wakes.
+        """
+
+        async def attempt() -> dict[str, Any]:
+            nonlocal element
+            ticket = _Ticket(element, self._scheduler.loop.create_future())
+            self._waiting.append(ticket)
+            if not self._timer:
+                self._schedule()
+            if isinstance(result := await ticket.result, BaseException):
+                element = element._replace(frees_slot=False)
+                raise result
+            return result
+
+        return await self._session.retry(attempt, LIVE)
 
     def close(self) -> None:
         self._waiting.clear()
-        for task in self._requests:
+        for task in self.requests:
             task.cancel()
-
-    async def _attempt(self, ticket: _Ticket) -> dict[str, Any]:
-        self._waiting.append(ticket)
-        if not self._timer:
-            self._schedule()
-        try:
-            await self._scheduler.until(ticket.changed, lambda: ticket.result is not None)
-        finally:
-            ticket.is_abandoned = True
-        if isinstance(ticket.result, BaseException):
-            raise ticket.result
-        return ticket.result or {}
 
     def _schedule(self) -> None:
         """Even without a pause, the other wakes of this turn of the event loop can join."""
         if self._timer:
             self._timer.cancel()
-        loop, due_at = self._scheduler.loop, self._sent_at + spacing_seconds(len(self._requests), 0)
+        loop, due_at = self._scheduler.loop, self._sent_at + spacing_seconds(len(self.requests), 0)
         if due_at <= loop.time():
             self._timer = loop.call_soon(self._flush, context=self._context)
         else:
@@ -125,40 +156,47 @@ class SharedRequests:
         tickets: list[_Ticket] = []
         room = MAX_BODY_BYTES
         while self._waiting and (size := self._waiting[0].element.max_bytes()) <= room:
-            if not (ticket := self._waiting.popleft()).is_abandoned:
+            if not (ticket := self._waiting.popleft()).result.done():
                 room -= size
                 tickets.append(ticket)
-        if tickets and not self._scheduler.is_closed:
-            self._start(tickets)
+        if self._scheduler.is_closed:
+            _settle(tickets, [ClientClosed()] * len(tickets))
+        elif tickets:
+            self.requests.add(task := self._scheduler.spawn(self._send(tickets)))
+            self._sent_at = self._scheduler.loop.time()
+            task.add_done_callback(partial(self._end, tickets))
         if self._waiting:
             self._schedule()
 
-    def _start(self, tickets: list[_Ticket]) -> None:
-        def end(task: asyncio.Task[None]) -> None:
-            self._requests.discard(task)
-            if error := incomplete("it was cancelled") if task.cancelled() else task.exception():
-                _settle(tickets, [error] * len(tickets))
-            if self._waiting:
-                self._schedule()
-
-        self._requests.add(task := self._scheduler.spawn(self._send(tickets)))
-        self._sent_at = self._scheduler.loop.time()
-        task.add_done_callback(end)
+    def _end(self, tickets: list[_Ticket], task: asyncio.Task[None]) -> None:
+        self.requests.discard(task)
+        if error := incomplete("it was cancelled") if task.cancelled() else task.exception():
+            _settle(tickets, [error] * len(tickets))
+        if self._waiting:
+            self._schedule()
 
     async def _send(self, tickets: list[_Ticket]) -> None:
+        elements = [ticket.element for ticket in tickets]
+        claim = self._refill.claim_for(_waiting_slots(tickets))
         try:
-            results = await send_wakes(self._session, self._path, [it.element for it in tickets])
+            results, answer = await send_wakes(self._session, self._path, elements, claim)
         except HeadwaterError as error:
             if len(tickets) > 1 and error.status in STATUSES_OF_CONTENT:
                 # One wake, or the size of all, can be the cause.
                 await self._send(tickets[: len(tickets) // 2])
                 return await self._send(tickets[len(tickets) // 2 :])
-            results = [error] * len(tickets)
+            results, answer = [error] * len(tickets), {}
+        # A server of an older version ignores the claim, and sends no wakes.
+        if wakes := answer.get("wakes"):
+            self._refill.receive(wakes, answer.get("streams", []), _waiting_slots(tickets))
         _settle(tickets, results)
+
+
+def _waiting_slots(tickets: list[_Ticket]) -> int:
+    return len([it for it in tickets if it.element.frees_slot and not it.result.done()])
 
 
 def _settle(tickets: list[_Ticket], results: list[Result]) -> None:
     for ticket, result in zip(tickets, results, strict=True):
-        if ticket.result is None:
-            ticket.result = result
-            ticket.changed.notify()
+        if not ticket.result.done():
+            ticket.result.set_result(result)

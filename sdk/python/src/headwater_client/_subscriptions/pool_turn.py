@@ -7,9 +7,12 @@ from typing import Any, NamedTuple
 
 from .._errors import ClientClosed, HeadwaterError, log
 from .._leases import HeldLease, held
-from .._projection.group import Unread
+from .._projection.feed import Entry
+from .._projection.group import Unread, messages_in
+from .._results import Batch
 from .._scheduler import GRACE_SECONDS, Signal
 from .._session import Session
+from .alarm import Alarm
 from .batches import PAGE_BYTES_PER_MESSAGE
 from .common import Processing, parse_cursor
 from .delivery import Ack, Delivery
@@ -27,21 +30,26 @@ class Pool(NamedTuple):
     pauses: Pauses
     acks: SharedRequests
     releases: SharedRequests
-    # The turn calls no handler any more. It can be called again.
+    # The turn has ended.
     free_slot: Callable[["Turn"], None]
     # Ends the worker with this error.
     fail: Callable[[BaseException], None]
 
 
 class Turn(Delivery):
-    def __init__(self, pool: Pool, wake: dict[str, Any]) -> None:
+    """`entry` has the first messages, if they have come with the wake."""
+
+    def __init__(self, pool: Pool, wake: dict[str, Any], entry: Entry | None) -> None:
         seconds = wake["lease_ttl_ms"] / 1000
         super().__init__(pool.session, pool.bucket, pool.processing, pool.pauses, seconds)
         self.lease: str = wake["lease"]
         self._pool = pool
         self._attempt = wake["attempt"]
         self._cursor = cursor = parse_cursor(wake["streams"][0])
-        self._held = HeldLease(self._on_fenced_write, set())
+        self._alarm: Alarm = Alarm(wake)
+        self._held = HeldLease(self._on_fenced_write, set(), self._alarm.set)
+        # Only the first ack that ends the turn may claim a stream for its slot.
+        self._has_claimed_next = False
         self._in_progress.add(cursor.stream_id)
         self._changed = Signal()
         self._is_stopped = False
@@ -51,16 +59,33 @@ class Turn(Delivery):
         self.failure: dict[str, object] = {}
         # The offset after a batch whose handler has returned, while writers have its messages.
         self._unflushed: str | None = None
+        self._first = self._batch_of(entry) if entry else None
+        # A shared read fills in its batch.
+        self.unread = self._shared_start() if cursor.pending and not entry else None
+
+    def _batch_of(self, entry: Entry) -> Batch:
+        return Batch(
+            messages_in(entry),
+            entry["next_offset"],
+            entry["up_to_date"],
+            entry["closed"],
+            entry.get("incarnation"),
+            record=entry.get("record_start"),
+            lease=self.lease,
+            attempt=self._attempt,
+        )
+
+    def _shared_start(self) -> Unread | None:
+        cursor = self._cursor
         entry = {
             "stream_id": cursor.stream_id,
             "tail_offset": int(cursor.tail_offset),
             "incarnation": cursor.incarnation,
         }
-        # A shared read fills in its first batch.
-        self.unread = Unread(entry, cursor.acked_offset, False, start=cursor.acked_offset)
-        if self.unread.missing_bytes() > PAGE_BYTES_PER_MESSAGE * pool.processing.max_batch:
-            # A backlog would exceed its batch, and be read again.
-            self.unread.start = None
+        unread = Unread(entry, cursor.acked_offset, False, start=cursor.acked_offset)
+        # A backlog would exceed its batch, and be read again.
+        page_bytes = PAGE_BYTES_PER_MESSAGE * self._processing.max_batch
+        return unread if unread.missing_bytes() <= page_bytes else None
 
     def stop(self) -> None:
         """The worker shuts down."""
@@ -70,7 +95,6 @@ class Turn(Delivery):
 
     async def run(self, shared_read: asyncio.Task[Any] | None) -> None:
         held[self.lease] = self._held
-        self._watch_lease()
         try:
             with self._until_interrupted():
                 self._check_interruption()
@@ -81,32 +105,39 @@ class Turn(Delivery):
         except (Exception, asyncio.CancelledError) as error:
             self._pool.fail(error)
         finally:
-            self._pool.free_slot(self)
+            self._alarm.is_in_handler = False
             try:
                 if not self.has_ended:
                     await self._end_in_time()
             finally:
                 self._end_watch()
                 held.pop(self.lease, None)
+                self._pool.free_slot(self)
 
     async def _process(self) -> None:
-        first, self.unread.batch = self.unread.batch, None
-        error = await self._failure_of(self._cursor, first)
+        error = await self._failure_of(self._cursor, self._take_first())
         self._is_complete = True
         if error:
             self.failure, self._unflushed = members_of(error), None
             await self._report(self._cursor.stream_id, error)
 
+    def _take_first(self) -> Batch | None:
+        first = self.unread.batch if self.unread else self._first
+        self._first = self.unread = None
+        return first
+
     def _finish(self, name: str, offset: str) -> bool:
+        self._alarm.is_in_handler = False
         if not self._held.writers:
-            return super()._finish(name, offset)
+            return self._finish_flushed(offset)
         self._unflushed = offset
         return False
 
+    def _finish_flushed(self, offset: str) -> bool:
+        self._alarm.finish_batch()
+        return super()._finish(self._cursor.stream_id, offset)
+
     async def _acknowledge(self, ack: Ack, is_last: bool) -> bool:
-        if is_last:
-            # The next claim need not wait for the commit of this ack.
-            self._pool.free_slot(self)
         result = await self._send_acks([ack], done=is_last)
         self._attempt = 1
         return not result.get("skipped")
@@ -115,14 +146,19 @@ class Turn(Delivery):
         if self._unflushed:
             for writer in list(self._held.writers):
                 await writer.flush_from_any_loop()
-            super()._finish(self._cursor.stream_id, self._unflushed)
+            self._finish_flushed(self._unflushed)
             self._unflushed = None
 
     async def _send_acks(self, acks: list[Ack], done: bool) -> dict[str, Any]:
-        if incarnation := self._cursor.incarnation:
-            acks = [{**ack, "incarnation": incarnation} for ack in acks]
+        for ack in acks:
+            if self._cursor.incarnation:
+                ack["incarnation"] = self._cursor.incarnation
+            if self._alarm.finished is not None:
+                ack["alarm_at_ms"] = self._alarm.finished
         body = {"lease": self.lease, "acks": acks, "done": done, **self.failure}
-        result = await self._pool.acks.send(Element(self, body))
+        frees_slot = done and not self._has_claimed_next
+        self._has_claimed_next |= done
+        result = await self._pool.acks.send(Element(self, body, frees_slot))
         self.has_ended |= done
         return result
 
@@ -148,12 +184,22 @@ class Turn(Delivery):
         acks = self._unsaved()
         try:
             if (acks or self._is_complete) and not self.is_lost:
-                await self._send_acks(acks, done=True)
+                await self._send_last(acks)
             else:
                 await self._pool.releases.send(Element(self, {"lease": self.lease}))
         except HeadwaterError as error:
             if not self.has_ended:
                 log.warning("the lease of %r is left to expire: %s", self._cursor.stream_id, error)
+
+    async def _send_last(self, acks: list[Ack]) -> None:
+        try:
+            await self._send_acks(acks, done=True)
+        except HeadwaterError as error:
+            if self.has_ended or not acks:
+                raise
+            # The server has refused the ack, for example for its alarm, and keeps the lease.
+            self.failure = self.failure or members_of(error)
+            await self._send_acks([], done=True)
 
     def _on_fenced_write(self) -> None:
         """The write can be that of any thread or event loop."""

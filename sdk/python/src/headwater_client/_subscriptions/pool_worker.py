@@ -2,13 +2,15 @@
 
 import asyncio
 from contextlib import suppress
+from contextvars import copy_context
 from typing import Any, NoReturn
 
 from .._errors import ClientClosed, foreign
 from .._http import json_request
 from .._http.retries import FIRST_DELAY_SECONDS, LIVE
+from .._projection.feed import Entry
 from .._projection.group import GroupReads, groups
-from .._scheduler import Signal
+from .._scheduler import GRACE_SECONDS, Signal
 from .._session import Session
 from .common import Processing
 from .heartbeats import Heartbeats
@@ -17,8 +19,6 @@ from .pool_turn import Pool, Turn
 
 # The server's limit.
 MAX_CLAIM_WAKES = 500
-# A turn that waits for its last ack has no slot, but still a lease.
-MAX_TURNS_PER_SLOT = 2
 # A younger claim may have its wakes on their way. A shutdown waits for them, to release them.
 YOUNG_CLAIM_SECONDS = 0.5
 
@@ -34,15 +34,17 @@ class PoolWorker:
         # The slots in use. They are fewer than the concurrency after leases have run out.
         self._slots = processing.concurrency
         self._heartbeats = Heartbeats[Turn](session, self._send_heartbeat)
-        acks, releases = (SharedRequests(session, f"{path}/{it}") for it in ("ack", "release"))
+        acks = SharedRequests(session, f"{path}/ack", self)
+        releases = SharedRequests(session, f"{path}/release", self)
         pauses = self._heartbeats.pauses
         self._pool = Pool(
             session, bucket, processing, pauses, acks, releases, self._free_slot, self._fail
         )
         self._reads = GroupReads(session, bucket or "")
-        self._turns: dict[Turn, asyncio.Task[None]] = {}
-        # The turns that have a slot, each with the number of slots at its start.
-        self._busy: dict[Turn, int] = {}
+        # Handlers need the caller's context, which the task of an ack lacks.
+        self._context = copy_context()
+        # Each turn has a slot until its lease has ended. The number is `_slots` at its start.
+        self._turns: dict[Turn, tuple[asyncio.Task[None], int]] = {}
         self._shared_reads: set[asyncio.Task[bool]] = set()
         self._has_room = Signal()
         self._has_failed = Signal()
@@ -63,20 +65,31 @@ class PoolWorker:
     async def _shut_down(self, claiming: asyncio.Task[None]) -> None:
         """The heartbeats go on until the last handler has returned."""
         self._stop()
+        acks_until = self._scheduler.loop.time() + GRACE_SECONDS
         try:
             if self._claimed_at is not None:
                 seconds = self._claimed_at + YOUNG_CLAIM_SECONDS - self._scheduler.loop.time()
                 with suppress(ClientClosed):
                     await self._scheduler.join(claiming, seconds)
             claiming.cancel()
-            while self._turns:
-                await asyncio.wait(self._turns.values())
+            await self._await_turns()
+            # An ack from before the stop can bring wakes, whose turns release them.
+            if acks := self._pool.acks.requests:
+                await asyncio.wait(acks, timeout=acks_until - self._scheduler.loop.time())
+                await self._await_turns()
         finally:
-            for task in [claiming, *self._shared_reads, *self._turns.values()]:
+            for task in [claiming, *self._shared_reads, *self._running()]:
                 task.cancel()
             self._heartbeats.close()
             self._pool.acks.close()
             self._pool.releases.close()
+
+    def _running(self) -> list[asyncio.Task[None]]:
+        return [task for task, _ in self._turns.values() if not task.done()]
+
+    async def _await_turns(self) -> None:
+        while tasks := self._running():
+            await asyncio.wait(tasks)
 
     def _stop(self) -> None:
         self._is_stopping = True
@@ -90,15 +103,18 @@ class PoolWorker:
         self._has_failed.notify()
 
     def _free_slot(self, turn: Turn) -> None:
-        if (slots := self._busy.pop(turn, None)) and turn.has_expired:
+        _, slots = self._turns.pop(turn)
+        self._heartbeats.remove(turn)
+        if turn.has_expired:
             # Too many handlers may have blocked the event loop one after another.
             self._slots = min(self._slots, (slots + 1) // 2)
-        self._has_room.notify()
+        elif self._slots < self._pool.processing.concurrency and not (turn.is_lost or turn.failure):
+            self._slots += 1
+        if len(self._turns) < self._slots:
+            self._has_room.notify()
 
     def _room(self) -> int:
-        free = self._slots - len(self._busy)
-        leases = MAX_TURNS_PER_SLOT * self._slots - len(self._turns)
-        return max(min(free, leases, MAX_CLAIM_WAKES), 0)
+        return max(min(self._slots - len(self._turns), MAX_CLAIM_WAKES), 0)
 
     async def _claim_until_stopped(self) -> None:
         scheduler = self._scheduler
@@ -108,7 +124,7 @@ class PoolWorker:
                 return
             began_at = scheduler.loop.time()
             if wakes := await self._session.retry(self._claim, LIVE):
-                self._begin([Turn(self._pool, wake) for wake in wakes])
+                self.receive(wakes, [], len(wakes))
             else:
                 # A server that drains responds at once.
                 await scheduler.sleep(began_at + FIRST_DELAY_SECONDS - scheduler.loop.time())
@@ -130,33 +146,37 @@ class PoolWorker:
             raise foreign("no wakes of a pool", response.status)
         return wakes
 
-    def _begin(self, turns: list[Turn]) -> None:
-        """The streams of a claim share reads. A lone one is read by its own request."""
-        unstarted = iter(turns)
-        for group in groups(turn.unread for turn in turns):
-            shared_read = None
-            if len(group) > 1 and not self._is_stopping:
-                shared_read = self._scheduler.spawn(self._reads.read(group))
-                self._shared_reads.add(shared_read)
-                shared_read.add_done_callback(self._shared_reads.discard)
-            for _ in group:
-                self._start(next(unstarted), shared_read)
+    def claim_for(self, ending: int) -> dict[str, object] | None:
+        limit = 0 if self._is_stopping else ending - max(len(self._turns) - self._slots, 0)
+        return {"worker": self._name, "limit": limit} if limit > 0 else None
 
-    def _start(self, turn: Turn, shared_read: asyncio.Task[bool] | None) -> None:
-        def end(_: object) -> None:
-            del self._turns[turn]
-            self._heartbeats.remove(turn)
-            if not (turn.is_lost or turn.failure):
-                self._slots = min(self._slots + 1, self._pool.processing.concurrency)
-            self._free_slot(turn)
-
-        self._busy[turn] = self._slots
-        self._heartbeats.add(turn)
-        if self._is_stopping:
+    def receive(self, wakes: list[dict[str, Any]], entries: list[Entry], slots: int) -> None:
+        by_name = {entry["stream"]: entry for entry in entries}
+        turns = [Turn(self._pool, it, by_name.get(it["streams"][0]["path"])) for it in wakes]
+        # A turn that is stopped only releases its wake.
+        for turn in turns if self._is_stopping else turns[slots:]:
             turn.stop()
-        # Not the scheduler's task, since a handler must be cancelled only once.
-        self._turns[turn] = asyncio.create_task(turn.run(shared_read))
-        self._turns[turn].add_done_callback(end)
+        self._context.run(self._begin, turns)
+
+    def _begin(self, turns: list[Turn]) -> None:
+        reads = {} if self._is_stopping else self._start_reads(turns)
+        for turn in turns:
+            self._heartbeats.add(turn)
+            # Not the scheduler's task, since a handler must be cancelled only once.
+            task = self._scheduler.loop.create_task(turn.run(reads.get(turn)))
+            self._turns[turn] = task, self._slots
+
+    def _start_reads(self, turns: list[Turn]) -> dict[Turn, asyncio.Task[bool]]:
+        """The streams of a claim share reads. A lone one is read by its own request."""
+        unread = {turn: turn.unread for turn in turns if turn.unread}
+        remaining, reads = iter(unread), {}
+        for group in groups(unread.values()):
+            members = [next(remaining) for _ in group]
+            if len(group) > 1:
+                self._shared_reads.add(read := self._scheduler.spawn(self._reads.read(group)))
+                read.add_done_callback(self._shared_reads.discard)
+                reads.update(dict.fromkeys(members, read))
+        return reads
 
     async def _send_heartbeat(self, turns: list[Turn]) -> None:
         """No rate limit or full disk refuses it, as long as it has no acks."""

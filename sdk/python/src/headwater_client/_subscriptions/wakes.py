@@ -73,7 +73,6 @@ class WakeRun(Delivery):
 
     async def run(self) -> None:
         self._heartbeats.add(self)
-        self._watch_lease()
         try:
             await self._run_lanes()
             await self._report_loss()
@@ -103,10 +102,7 @@ class WakeRun(Delivery):
             self._scheduler.loop.call_later(GRACE_SECONDS, task.cancel)
 
     async def _run_lanes(self) -> None:
-        """Returns or raises only after each lane has ended.
-
-        Even one lane is a task, so that a handler cannot swallow the worker's cancellation.
-        """
+        """Returns or raises only after each lane has ended."""
         count = min(self._processing.concurrency, len(self._remaining))
         lanes = [asyncio.create_task(self._process_remaining()) for _ in range(count)]
         if not lanes:
@@ -121,10 +117,23 @@ class WakeRun(Delivery):
             raise
 
     async def _process_remaining(self) -> None:
+        """Each stream has a task of its own.
+
+        So its handler can neither swallow the worker's cancellation, nor pass its context variables
+        on to another stream.
+        """
+        continues = True
+        while continues and self._remaining:
+            continues = await asyncio.create_task(self._take_turn(self._remaining.popleft()))
+
+    async def _take_turn(self, cursor: Cursor) -> bool:
+        """Returns false if the wake is interrupted."""
         with self._until_interrupted():
-            while self._remaining:
-                await self._process(self._remaining.popleft())
-                self._unfinished -= 1
+            self._check_interruption()
+            await self._process(cursor)
+            self._unfinished -= 1
+            return True
+        return False
 
     async def _process(self, cursor: Cursor) -> None:
         name = cursor.stream_id
@@ -178,4 +187,4 @@ class WakeRun(Delivery):
     async def _look_up_lease(self) -> None:
         info = await self._session.json(Request("GET", self._path, {"limit": "1"}), NEVER)
         self.lease_seconds = info["lease_ttl_ms"] / 1000
-        self._watch_lease()
+        self.watch_lease()

@@ -1,0 +1,30 @@
+// The times that `setAlarm` takes, and when it can be called. The scenarios have the rules.
+
+import assert from "node:assert/strict"
+import { test } from "node:test"
+import { newPool, work } from "./pool-support.mjs"
+import { setUp, until } from "./support.mjs"
+
+const { client } = await setUp()
+
+test("an alarm takes a date, and its batch can be posted to another thread", async (t) => {
+  const deadline = new Date("2020-01-01T12:00:00Z")
+  const copies = []
+  function handler(batch) {
+    copies.push(structuredClone(batch))
+    for (const wrong of [new Date("never"), Number.NaN, Infinity, 2 ** 53, "2030-01-01", {}]) {
+      assert.throws(() => batch.setAlarm(wrong), { name: "TypeError", message: /valid Date/ })
+    }
+    if (!batch.alarm) batch.setAlarm(deadline)
+  }
+  const { errors } = work(t, client, await newPool(client, 1), { handler })
+  await until(() => copies.length === 2)
+  assert.deepEqual([errors, ...copies.map(({ alarm }) => alarm)], [[], undefined, deadline])
+})
+
+test("an alarm cannot be set after the handler has returned", async (t) => {
+  const [jobs, batches] = [await newPool(client, 1), []]
+  work(t, client, jobs, { handler: (batch) => batches.push(batch) })
+  await jobs.has(0, 0)
+  assert.throws(() => batches[0].setAlarm(null), /only while its handler runs/)
+})
