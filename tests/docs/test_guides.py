@@ -38,7 +38,9 @@ class Guides(Terminal):
         program = ["js", "sh", "text"]
         # recipes.test.mjs and document-recipes.test.mjs in tests/editing run these.
         recipes = ["js"] * 4
-        self.assertEqual(others, ["diff", "diff", *program, *recipes, *program, "sh"])
+        # test_workers.py runs these.
+        expiry = ["js", "sh"]
+        self.assertEqual(others, ["diff", "diff", *program, *recipes, *program, *expiry, "sh"])
         for page, language in itertools.product([*PAGES, LOGS, SHARING], EXCERPTS):
             for code in re.findall(rf"^```{language}\n(.*?)^```$", walkthrough(page), re.M | re.S):
                 comment, excerpt = code.split("\n", 1)

@@ -5,6 +5,7 @@ import os
 import signal
 import unittest
 import urllib.request
+from datetime import datetime, timedelta
 
 from tests.docs.terminal import DEV, PATIENCE_SECONDS, ROOT, Terminal, blocks, code_blocks, set_up
 from tests.support.server import eventually
@@ -14,11 +15,18 @@ ROOT_KEY = "a-root-key-that-only-tests-have-0123456789"
 PLAN = ["read the ticket", "find the bug", "write a test", "fix the bug", "run tests", "reply"]
 STEPS = [{"type": "step", "result": result} for result in PLAN]
 RUNNING, STOPPED, DONE = ({"type": "status", "status": it} for it in ("running", "stopped", "done"))
+WAITING, TIMED_OUT = ({"type": "status", "status": it} for it in ("waiting", "timed out"))
+#: What follows the fifth step.
+ENDING = [WAITING, {"type": "approval", "status": "running"}, STEPS[5], DONE]
+FAILURE = {"type": "failure", "error": "ConnectionError('no provider')"}
 
-#: Replaces the model's delay. Step N waits while the file `hold-N` exists.
+#: Replaces the model's delay. Step N waits while the file `hold-N` exists, and fails as often as
+#: $FAILURES says.
 GATE = """print(f"step {len(state.steps)}", flush=True)
     while os.path.exists(f"hold-{len(state.steps)}"):
-        await asyncio.sleep(0.01)"""
+        await asyncio.sleep(0.01)
+    if len(state.steps) == 2 and state.failures < int(os.getenv("FAILURES", "0")):
+        raise ConnectionError("no provider")"""
 
 #: Runs the export, and sends itself SIGKILL after the Nth statement that begins with a word.
 KILLED_EXPORT = """
@@ -63,7 +71,7 @@ class PythonGuide(Terminal):
 class AgentSessions(PythonGuide):
     def setUp(self):
         super().setUp()
-        ((self.worker, self.list, self.start, self.stop_session),) = blocks(AGENTS)
+        ((self.worker, self.list, self.start, self.approve, self.stop_session),) = blocks(AGENTS)
         self.agent, self.sessions = code_blocks(AGENTS, "python")
 
     def begin(self, lease_ms):
@@ -83,14 +91,28 @@ class AgentSessions(PythonGuide):
         return listing, worker
 
     def assert_finishes_with(self, listing, events):
+        self.see(listing, "session.bug-1 {'status': 'waiting', 'steps': 5}")
+        self.type(self.approve)
         self.see(listing, "session.bug-1 {'status': 'done', 'steps': 6}")
-        self.assertEqual(ask("GET", "/demo/session.bug-1"), events)
+        self.assertEqual(self.events(), [*events, *ENDING])
+
+    def events(self):
+        """Without their times."""
+        events = ask("GET", "/demo/session.bug-1")
+        return [{name: it[name] for name in it.keys() - {"due"}} for it in events]
+
+    def wait_until_idle(self):
+        def is_idle():
+            pool = ask("GET", "/-/subscriptions/demo/agents")
+            return pool["leased_streams"] == pool["pending_streams"] == 0
+
+        eventually("the end of the lease", PATIENCE_SECONDS, is_idle)
 
     def assert_another_worker_resumes(self, listing):
         (self.work / "hold-2").unlink()
         successor = self.leave_open(self.worker, "")
-        self.assertRegex(self.see(successor, "step 6"), "^step 2\n")
-        self.assert_finishes_with(listing, [RUNNING, *STEPS, DONE])
+        self.assertRegex(self.see(successor, "step 5"), "^step 2\n")
+        self.assert_finishes_with(listing, [RUNNING, *STEPS[:5]])
 
     def test_the_example_is_the_code_of_the_guide(self):
         self.assertEqual((ROOT / "examples/agent/agent.py").read_text(), self.agent)
@@ -102,7 +124,7 @@ class AgentSessions(PythonGuide):
         worker.wait()
         self.assert_another_worker_resumes(listing)
         self.type(self.start)
-        self.assertEqual(ask("GET", "/demo/session.bug-1"), [RUNNING, *STEPS, DONE])
+        self.assertEqual(self.events(), [RUNNING, *STEPS[:5], *ENDING])
 
     def test_a_worker_releases_its_session_at_a_deploy(self):
         listing, worker = self.begin(lease_ms=600_000)
@@ -110,19 +132,44 @@ class AgentSessions(PythonGuide):
         self.assertEqual(worker.stderr.read(), "")
         self.assert_another_worker_resumes(listing)
 
-    def test_a_stopped_session_drops_its_step_and_its_lease_and_can_be_resumed(self):
+    def test_a_stop_interrupts_the_step_and_the_session_can_be_resumed(self):
         listing, _ = self.begin(lease_ms=600_000)
         self.type(self.stop_session)
         self.see(listing, "session.bug-1 {'status': 'stopped', 'steps': 2}")
+        self.wait_until_idle()
         (self.work / "hold-2").unlink()
-
-        def is_idle():
-            return ask("GET", "/-/subscriptions/demo/agents")["leased_streams"] == 0
-
-        eventually("the end of the lease", PATIENCE_SECONDS, is_idle)
         self.type(self.start)
-        events = [RUNNING, *STEPS[:2], STOPPED, RUNNING, *STEPS[2:], DONE]
-        self.assert_finishes_with(listing, events)
+        self.assert_finishes_with(listing, [RUNNING, *STEPS[:2], STOPPED, RUNNING, *STEPS[2:5]])
+
+    def test_an_approval_times_out_and_a_later_one_is_ignored(self):
+        self.agent = self.agent.replace("minutes=2", "seconds=0.3")
+        listing, _ = self.begin(lease_ms=600_000)
+        (self.work / "hold-2").unlink()
+        self.see(listing, "session.bug-1 {'status': 'timed out', 'steps': 5}")
+        self.type(self.approve)
+        self.wait_until_idle()
+        self.assertEqual(self.events(), [RUNNING, *STEPS[:5], WAITING, TIMED_OUT])
+
+    def begin_failing(self, failures):
+        self.agent = self.agent.replace("timedelta(seconds=1)", "timedelta(milliseconds=1)")
+        self.environment["FAILURES"] = str(failures)
+        listing, _ = self.begin(lease_ms=600_000)
+        (self.work / "hold-2").unlink()
+        return listing
+
+    def test_an_outage_that_ends_before_the_last_retry_fails_no_session(self):
+        listing = self.begin_failing(9)
+        self.assert_finishes_with(listing, [RUNNING, *STEPS[:2], *[FAILURE] * 9, *STEPS[2:5]])
+        first, *_, last = (it for it in ask("GET", "/demo/session.bug-1") if "error" in it)
+        delays = datetime.fromisoformat(last["due"]) - datetime.fromisoformat(first["due"])
+        self.assertGreaterEqual(delays, timedelta(milliseconds=510))
+
+    def test_a_step_that_always_fails_ends_its_session(self):
+        listing = self.begin_failing(1000)
+        self.see(listing, "session.bug-1 {'status': 'failed', 'steps': 2}")
+        self.wait_until_idle()
+        failed = {**FAILURE, "type": "status", "status": "failed"}
+        self.assertEqual(self.events(), [RUNNING, *STEPS[:2], *[FAILURE] * 9, failed])
 
 
 class Export(PythonGuide):

@@ -1,4 +1,4 @@
-"""The worker of docs/guides/workers.md, alone and with each recipe."""
+"""The worker of docs/guides/workers.md with each recipe, and that of docs/guides/events.md."""
 
 import http.server
 import json
@@ -10,8 +10,9 @@ from tests.docs.terminal import DEV, PATIENCE_SECONDS, Terminal, blocks, code_bl
 from tests.support.server import eventually
 
 GUIDE = "docs/guides/workers.md"
-WORKER, START, SEND, PARK, DEADLINE, FAIRNESS = code_blocks(GUIDE, "js")
+WORKER, START, SEND, PARK, DEADLINE, SNOOZE, FAIRNESS = code_blocks(GUIDE, "js")
 (RUN, QUEUE), (SHOW, SKIP) = blocks(GUIDE)
+EVENTS = "docs/guides/events.md"
 DEMO = "http://127.0.0.1:4437/demo"
 
 
@@ -99,6 +100,44 @@ class Workers(Terminal):
         self.start(SEND, DEADLINE.replace("10_000", "1000"))
         self.wait_for("last")
         self.assertGreaterEqual(len(self.times["hung"]), 2)
+
+    def types_in(self, stream):
+        return [event["type"] for event in json.loads(self.type(f"curl {DEMO}/{stream}"))]
+
+    def store(self, stream, event, method="PUT"):
+        self.type(f"curl --fail -X {method} {DEMO}/{stream} --json '{json.dumps(event)}'")
+
+    def wait_for_alarms(self, pool, count):
+        def has_them():
+            url = f"http://127.0.0.1:4437/-/subscriptions/demo/{pool}"
+            info = json.loads(self.type(f"curl {url}"))
+            return (info.get("alarms"), info.get("pending_streams")) == (count, 0)
+
+        eventually(f"{count} alarms", PATIENCE_SECONDS, has_them)
+
+    def test_a_snoozed_conversation_is_reopened_unless_it_has_a_reply(self):
+        self.store("mail-ada", {"type": "snoozed", "until": 1000 * (time.time() + 3600)})
+        self.start(code=re.sub(r"async function handle.*?\n}\n", SNOOZE, WORKER, flags=re.S))
+        self.wait_for_alarms("mailer", 1)
+        self.store("mail-ada", {"type": "replied"}, "POST")
+        self.wait_for_alarms("mailer", 0)
+        self.store("mail-ada", {"type": "snoozed", "until": 1000 * time.time() + 300}, "POST")
+        expected = ["snoozed", "replied", "snoozed", "reopened"]
+        eventually("the alarm", PATIENCE_SECONDS, lambda: self.types_in("mail-ada") == expected)
+        self.wait_for_alarms("mailer", 0)
+
+    def test_an_unpaid_order_expires_and_a_paid_one_has_no_alarm(self):
+        (self.work / "expiry.mjs").write_text(code_blocks(EVENTS, "js")[1])
+        run, place = blocks(EVENTS)[1]
+        self.store("order-1", {"type": "placed", "payBy": 1000 * (time.time() + 3600)})
+        worker = self.leave_open(run, "order-1 placed")
+        self.wait_for_alarms("expiry", 1)
+        self.store("order-1", {"type": "paid"}, "POST")
+        self.type(place.replace("+ 5", "+ 1"))
+        self.see(worker, "order-42 expired")
+        self.wait_for_alarms("expiry", 0)
+        self.assertEqual(self.types_in("order-1"), ["placed", "paid"])
+        self.assertEqual(self.types_in("order-42"), ["placed", "expired"])
 
     def test_a_customer_does_not_wait_for_the_handlers_of_another(self):
         for number in range(6):
