@@ -887,7 +887,7 @@ const GROUPS = {
       seconds: 400,
       run: "bench/interfaces/test",
       needs: ["debug", "linters", "python_libraries", "typescript_package"],
-      programs: ["nginx"],
+      programs: ["nginx", "redis-server"],
       reads: ["sdk/python", "sdk/typescript"],
     },
     pool_bench: {
