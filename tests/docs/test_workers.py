@@ -128,7 +128,7 @@ class Workers(Terminal):
 
     def test_an_unpaid_order_expires_and_a_paid_one_has_no_alarm(self):
         (self.work / "expiry.mjs").write_text(code_blocks(EVENTS, "js")[1])
-        run, place = blocks(EVENTS)[1]
+        _, (run, place), _ = blocks(EVENTS)
         self.store("order-1", {"type": "placed", "payBy": 1000 * (time.time() + 3600)})
         worker = self.leave_open(run, "order-1 placed")
         self.wait_for_alarms("expiry", 1)

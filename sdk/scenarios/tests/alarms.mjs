@@ -12,8 +12,8 @@ const FUTURE = 4_000_000_000_000
 const micros = (ms) => 1000 * ms
 
 /** For each call of the handler, its messages or the time of its alarm. */
-const callsOf = (worker) =>
-  worker.items.filter(({ stream }) => stream).map(({ messages, alarm }) => alarm ?? messages)
+const callsOf = (worker, id = "job-0") =>
+  worker.items.filter(({ stream }) => stream === id).map(({ messages, alarm }) => alarm ?? messages)
 
 const errorsOf = (worker) => worker.items.flatMap(({ error }) => error ?? [])
 
@@ -72,22 +72,26 @@ export default {
   },
 
   async "a due alarm comes after the messages, unless they have changed it"(context) {
-    const cases = [
-      { alarms: {}, calls: [[1], [2], PAST], left: null },
-      { alarms: { 1: micros(PAST) }, calls: [[1], [2], PAST], left: null },
-      { alarms: { 1: null }, calls: [[1], [2]], left: null },
-      { alarms: { 1: micros(FUTURE) }, calls: [[1], [2]], left: FUTURE },
-    ]
-    const jobs = await poolWith(context, [1, 2])
-    for (const { alarms, calls, left } of cases) {
-      const cursors = [{ stream: "job-0", offset: "oldest", alarm_at_ms: PAST }]
-      await context.direct("POST", `${jobs.url}/seek`, { cursors })
-      const worker = jobs.work({ alarms, max_batch: 1 })
-      await finish(jobs)
-      assert.equal(await jobs.alarmAtRest(), left)
-      await worker.cancel()
-      assert.deepEqual(callsOf(worker), calls)
+    // These messages leave the alarm alone, set the same time, clear it, and move it.
+    const alarms = { 11: micros(PAST), 12: null, 13: micros(FUTURE) }
+    const jobs = await pendingJobs(context, 4, POOL, [0])
+    for (const [index, stream] of jobs.ids.entries()) {
+      await context.append(`/${context.bucket}/${stream}`, 10 + index, 0)
     }
+    const cursors = jobs.ids.map((stream) => ({ stream, record: 1, alarm_at_ms: PAST }))
+    await context.direct("POST", `${jobs.url}/seek`, { cursors })
+    const worker = jobs.work({ alarms, max_batch: 1 })
+    await until(async () => (await jobs.info()).pending_streams === 0 && worker.items.length >= 10)
+    const { streams } = await jobs.info()
+    assert.deepEqual(
+      streams.map(({ path, alarm_at_ms }) => [callsOf(worker, path), alarm_at_ms]),
+      [
+        [[[10], [0], PAST], null],
+        [[[11], [0], PAST], null],
+        [[[12], [0]], null],
+        [[[13], [0]], FUTURE],
+      ],
+    )
   },
 
   async "a batch that throws sets no alarm, and a finished one keeps its own"(context) {

@@ -71,8 +71,12 @@ test("a worker claims for its free slots, and a slow stream delays no other", as
   assert.ok(Math.abs(Date.now() - leasedSinceMs) < 60_000)
   for (const index of [1, 2, 3]) (await worker.call(index)).end()
   await jobs.has(1, 1)
-  const limits = proxy.matching(/\/claim/).map(async ({ body }) => JSON.parse(await body).limit)
-  assert.deepEqual((await Promise.all(limits)).slice(0, 3), [2, 1, 1])
+  const first = JSON.parse(await proxy.matching(/\/claim/)[0].body)
+  const claims = [first, ...(await proxy.acks()).map(({ claim }) => claim)]
+  assert.deepEqual(
+    claims.map(({ limit }) => limit),
+    [2, 1, 1, 1],
+  )
 })
 
 test("a lone message reaches its handler while no timer fires", async (t) => {

@@ -8,10 +8,12 @@ use std::future::poll_fn;
 use std::mem;
 use std::sync::Arc;
 use std::task::Poll;
+use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 use tokio::sync::{Semaphore, oneshot};
+use tokio::time::sleep;
 
 /// The server's limit for a body, less what a claim with the longest name of a worker takes.
 const MAX_BODY_BYTES: usize = 254 << 10;
@@ -25,6 +27,8 @@ type Exchange<C, R> = dyn Fn(Vec<C>) -> BoxFuture<'static, Vec<R>> + Send + Sync
 
 pub(super) struct Combiner<C, R> {
     exchange: Box<Exchange<C, R>>,
+    /// How long a request goes on after the last of its callers has given up.
+    grace: Duration,
     open_requests: Semaphore,
     queue: Mutex<Queue<C, R>>,
 }
@@ -43,18 +47,22 @@ struct Waiting<C, R> {
 }
 
 impl<C: Send + 'static, R: Send + 'static> Combiner<C, R> {
-    pub(super) fn new<F>(exchange: impl Fn(Vec<C>) -> F + Send + Sync + 'static) -> Arc<Self>
+    pub(super) fn new<F>(
+        grace: Duration,
+        exchange: impl Fn(Vec<C>) -> F + Send + Sync + 'static,
+    ) -> Arc<Self>
     where
         F: Future<Output = Vec<R>> + Send + 'static,
     {
         Arc::new(Self {
             exchange: Box::new(move |calls| Box::pin(exchange(calls))),
+            grace,
             open_requests: Semaphore::new(MAX_OPEN_REQUESTS),
             queue: Mutex::new(Queue { waiting: VecDeque::new(), has_task: false }),
         })
     }
 
-    /// `None` if the exchange has no result for it. A request ends with the last of its callers.
+    /// `None` if the exchange has no result for it.
     /// `text_bytes` is what a text of the application adds to the body.
     pub(super) async fn call(self: &Arc<Self>, call: C, text_bytes: usize) -> Option<R> {
         let (reply, result) = oneshot::channel();
@@ -77,10 +85,14 @@ impl<C: Send + 'static, R: Send + 'static> Combiner<C, R> {
         let _place = self.open_requests.acquire().await;
         let (calls, mut replies) = self.take();
         self.spawn_if_needed();
+        if calls.is_empty() {
+            return;
+        }
         let all_cancelled = async {
             for reply in &mut replies {
                 reply.closed().await;
             }
+            sleep(self.grace).await;
         };
         let results = tokio::select! {
             biased;

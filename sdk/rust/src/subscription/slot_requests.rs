@@ -23,6 +23,9 @@ use crate::read_many::{BODY_DEADLINE, Cursor, ReadMany};
 use crate::request::Request;
 use crate::response::{broken_off, silence};
 
+/// An ack of a worker that is dropped can still bring wakes, which have to be released.
+const ACK_GRACE: Duration = Duration::from_secs(2);
+
 type Reports<C = ReportBody> = Arc<Combiner<C, Result<Acknowledged>>>;
 
 /// Where a slot gets the wake that the last ack of its turn has claimed.
@@ -57,7 +60,7 @@ impl SlotRequests {
     pub(super) fn new(pool: &AsyncSubscription, worker: &str, stop: &Stop) -> Self {
         let reports = |resource| {
             let request = pool.request(Method::POST, resource);
-            Combiner::new(move |reports: Vec<_>| {
+            Combiner::new(Duration::ZERO, move |reports: Vec<_>| {
                 let request = request.clone();
                 async move { pool_acks::send(&request, &reports, None).await.0 }
             })
@@ -72,8 +75,8 @@ impl SlotRequests {
         });
         Self {
             created_at: Instant::now(),
-            reads: Combiner::new(move |streams| read_pages(route.clone(), streams)),
-            acks: Combiner::new(move |calls| acks.clone().send(calls)),
+            reads: Combiner::new(Duration::ZERO, move |streams| read_pages(route.clone(), streams)),
+            acks: Combiner::new(ACK_GRACE, move |calls| acks.clone().send(calls)),
             heartbeats: reports("/ack"),
             releases,
         }

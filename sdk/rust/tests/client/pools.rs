@@ -171,7 +171,7 @@ fn streams_are_read_alone_if_a_proxy_refuses_shared_reads() -> Result<()> {
     let (server, log) = (Server::new(), Log::default());
     pool(&server, LONG_LEASE, 8)?;
     let jobs = jobs_of(&server.client().with_http_client(log.failing("/-/read", usize::MAX, 404)))?;
-    assert!(work(&jobs, 4, |_| Ok(()))?.is_empty());
+    assert!(work(&jobs, 8, |_| Ok(()))?.is_empty());
     assert!(log.count("/-/read") > 0 && log.count("/demo/job-") == 8);
     Ok(())
 }
