@@ -25,7 +25,9 @@ pub(crate) mod upload;
 
 use std::fmt::Display;
 use std::sync::{Arc, OnceLock};
+use std::time::Duration;
 
+use headwater_client::internal::IdleConnections;
 pub(crate) use headwater_client::internal::is_dead;
 use headwater_client::{Headwater, escape, internal};
 use http::Method;
@@ -47,6 +49,10 @@ pub(crate) const NO_RETENTION_RULE: &str = "none";
 pub(crate) const CONNECTIONS_MAX: usize = 128;
 /// More would keep the places of a server near its limit, while other requests wait for one.
 const IDLE_CONNECTIONS_MAX: usize = 8;
+/// A command on many streams keeps all its connections, since one commit ends many of its requests
+/// at once. It closes idle ones soon, so that its other requests get their places.
+const IDLE_IN_BULK: IdleConnections =
+    IdleConnections { max: CONNECTIONS_MAX, timeout: Duration::from_millis(250) };
 
 /// The client of one server. Clones share their connections.
 #[derive(Debug, Clone)]
@@ -62,12 +68,24 @@ pub(crate) struct Client {
 
 impl Client {
     pub(crate) fn new(args: &ServerArgs) -> Result<Self, Failure> {
+        Self::with(
+            args,
+            IdleConnections { max: IDLE_CONNECTIONS_MAX, ..IdleConnections::default() },
+        )
+    }
+
+    /// The client of a command that works on many streams at a time.
+    pub(crate) fn for_bulk(args: &ServerArgs) -> Result<Self, Failure> {
+        Self::with(args, IDLE_IN_BULK)
+    }
+
+    fn with(args: &ServerArgs, idle: IdleConnections) -> Result<Self, Failure> {
         // The package puts the token of a link into the query.
         let link_token = args.auth.as_deref().and_then(link::token_in);
         let server = Headwater::new(args.url.with_user(), link_token)
             .with_timeout(args.timeout.0)
             .with_header("user-agent", concat!("headwater/", env!("CARGO_PKG_VERSION")));
-        let mut server = internal::connect(server, args.connector()?, IDLE_CONNECTIONS_MAX);
+        let mut server = internal::connect(server, args.connector()?, idle);
         if let Some(value) = args.auth.as_ref().filter(|_| link_token.is_none()) {
             server = server.with_header("authorization", value);
         }

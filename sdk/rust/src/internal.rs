@@ -14,13 +14,13 @@ use crate::redirect::Trust;
 use crate::retry::Kind;
 pub use crate::retry::{Backoff, Patience, Schedule};
 use crate::transport::Transport;
-pub use crate::transport::is_dead;
+pub use crate::transport::{IdleConnections, is_dead};
 
 /// `client` with the connections of `connector`. Its credential follows redirects to each port of
 /// its host.
-pub fn connect(client: Headwater, connector: Connector, max_idle_connections: usize) -> Headwater {
+pub fn connect(client: Headwater, connector: Connector, idle: IdleConnections) -> Headwater {
     client.with_settings(|settings| {
-        settings.transport = Transport::hyper(connector, max_idle_connections);
+        settings.transport = Transport::hyper(connector, idle);
         settings.trust = Trust::Host;
     })
 }

@@ -24,13 +24,13 @@ use tokio::time::timeout;
 
 pub(crate) use self::body::Body;
 use self::connections::Connections;
+pub use self::connections::IdleConnections;
 use self::failure::Silence;
 pub use self::failure::is_dead;
 pub(crate) use self::failure::of_io;
 use crate::error::Result;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
-const MAX_IDLE_CONNECTIONS: usize = 64;
 
 /// The pieces of a response's body, as they arrive.
 pub type ResponseBody = BoxStream<'static, Result<Bytes>>;
@@ -60,13 +60,13 @@ pub(crate) enum Transport {
 impl Default for Transport {
     fn default() -> Self {
         let connector = Connector::new(Proxies::from_env(), CONNECT_TIMEOUT, tls::on_first_use());
-        Self::hyper(connector, MAX_IDLE_CONNECTIONS)
+        Self::hyper(connector, IdleConnections::default())
     }
 }
 
 impl Transport {
-    pub(crate) fn hyper(connector: Connector, max_idle_connections: usize) -> Self {
-        Self::Hyper(Arc::new(Connections::new(connector, max_idle_connections)))
+    pub(crate) fn hyper(connector: Connector, idle: IdleConnections) -> Self {
+        Self::Hyper(Arc::new(Connections::new(connector, idle)))
     }
 
     /// Waits `head_limit` for the response to begin, and then `limit` for each part of its body.

@@ -108,7 +108,7 @@ pub(crate) fn run(args: &Args, screen: Screen) -> Outcome {
         return Err(one_name_for_many());
     }
     let results = Results::new(copy::COLUMNS, screen, args.json);
-    let client = Client::new(&args.server)?;
+    let client = Client::for_bulk(&args.server)?;
     interrupt::defer("copies can be incomplete; the same command continues them")?;
     let (sources, compared, queued, source_clients, servers) = Default::default();
     let mut import = Import {
@@ -177,7 +177,7 @@ impl Import<'_> {
                 return Ok(client.clone());
             }
             let server = server.other(base, auth.cloned(), source_ca.clone());
-            let client = Client::new(&server)?.into_source();
+            let client = Client::for_bulk(&server)?.into_source();
             Ok(self.source_clients.entry(key).or_insert(client).clone())
         })?);
         match &source.name {

@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 
 use crate::fake::{answer, cut_off, listen, no_producers, serve};
 use crate::retention::trimmed_log;
-use crate::support::{DEMO, Directory, Server, lines, numbered, run};
+use crate::support::{DEMO, Directory, Server, lines, numbered, run, send};
 
 /// Creates `demo/doc`: three messages, of which the first is discarded, and a snapshot of two.
 pub(crate) fn document(server: &Server) {
@@ -143,6 +143,21 @@ fn import_and_delete_work_with_fewer_connections_than_streams() {
     assert_eq!(target.run(&["read", "demo/s39"]).ok(), format!("[{deepest},{deepest}]"));
     target.run(&["delete", "demo", "--prefix=s", "--yes"]).ok();
     assert_eq!(target.run(&["ls", "demo"]).ok(), "");
+}
+
+#[test]
+fn many_urls_of_one_server_take_one_request_for_its_version() {
+    let (from, to) = (Directory::new(), Directory::new());
+    let (source, target) = (Server::start(&from, DEMO), Server::start(&to, DEMO));
+    let urls = ["demo/a", "demo/b", "demo/c"].map(|name| {
+        source.create_json(name, "[1]");
+        format!("{}/{name}", source.url)
+    });
+    let rows = lines(&target.run(&["import", &urls[0], &urls[1], &urls[2], "--json"]).ok());
+    assert_eq!(rows.len(), 3);
+    let metrics = send(&source, "GET", "/-/metrics", "", "");
+    let series = r#"headwater_http_requests_total{route="version",status="2xx"}"#;
+    assert!(metrics.contains(&format!("{series} 1\n")), "{metrics}");
 }
 
 fn page(content_type: &str, next: &str, more: &str, body: &str) -> String {

@@ -17,11 +17,25 @@ use parking_lot::RwLock;
 use super::Chunks;
 use super::failure::{Silence, to_io};
 
-const IDLE_TIMEOUT: Duration = Duration::from_secs(15);
 const NAME: &str = concat!("headwater-client/", env!("CARGO_PKG_VERSION"));
 
 /// A body that is whole, or one that is streamed.
 type RequestBody = Either<Full<Bytes>, StreamBody<BoxStream<'static, io::Result<Frame<Bytes>>>>>;
+
+/// How many connections a client keeps for further requests, and for how long.
+#[derive(Debug, Clone, Copy)]
+pub struct IdleConnections {
+    /// The most to one host.
+    pub max: usize,
+    /// The time after which one is closed.
+    pub timeout: Duration,
+}
+
+impl Default for IdleConnections {
+    fn default() -> Self {
+        Self { max: 64, timeout: Duration::from_secs(15) }
+    }
+}
 
 pub(crate) struct Connections {
     client: RwLock<Client<RequestBody>>,
@@ -29,9 +43,12 @@ pub(crate) struct Connections {
 }
 
 impl Connections {
-    pub(super) fn new(connector: Connector, idle_max: usize) -> Self {
-        let limits =
-            ConnectionLimits { idle_max, idle_timeout: IDLE_TIMEOUT, head_bytes_max: None };
+    pub(super) fn new(connector: Connector, idle: IdleConnections) -> Self {
+        let limits = ConnectionLimits {
+            idle_max: idle.max,
+            idle_timeout: idle.timeout,
+            head_bytes_max: None,
+        };
         let client = RwLock::new(Client::new(connector, limits));
         Self { client, has_answered: AtomicBool::new(false) }
     }
