@@ -30,8 +30,10 @@ class Element(NamedTuple):
 
     wake: Delivery
     body: dict[str, object]
-    # The request may claim another stream for the slot of this wake.
-    frees_slot: bool = False
+
+    def frees_slot(self) -> bool:
+        """A retry frees none, so a response that is lost again strands no further wakes."""
+        return bool(self.body.get("done")) and not self.wake.ending_attempts
 
     def max_bytes(self) -> int:
         error = self.body.get("error")
@@ -56,7 +58,7 @@ async def send_wakes(
     Returns the result of each wake, and the whole response.
     """
     sent_at = session.scheduler.loop.time()
-    for wake, body, _ in elements:
+    for wake, body in elements:
         wake.ending_attempts += bool(body.get("done"))
     request: dict[str, object] = {"wakes": [element.body for element in elements]}
     if claim:
@@ -69,7 +71,7 @@ async def send_wakes(
         if error.code not in LEASE_ENDED:
             raise
         results, answer = [error] * len(elements), {}
-    for (wake, body, _), result in zip(elements, results, strict=True):
+    for (wake, body), result in zip(elements, results, strict=True):
         if isinstance(result, dict):
             wake.confirm(sent_at)
         elif isinstance(result, HeadwaterError) and result.code in LEASE_ENDED:
@@ -118,28 +120,22 @@ class SharedRequests:
         self._timer: asyncio.Handle | None = None
 
     async def send(self, element: Element) -> dict[str, Any]:
-        """Retries until it is cancelled.
-
-        A retry claims nothing, so a response that is lost again and again strands no further wakes.
-        """
-
-        async def attempt() -> dict[str, Any]:
-            nonlocal element
-            ticket = _Ticket(element, self._scheduler.loop.create_future())
-            self._waiting.append(ticket)
-            if not self._timer:
-                self._schedule()
-            if isinstance(result := await ticket.result, BaseException):
-                element = element._replace(frees_slot=False)
-                raise result
-            return result
-
-        return await self._session.retry(attempt, LIVE)
+        """Retries until it is cancelled."""
+        return await self._session.retry(lambda: self._attempt(element), LIVE)
 
     def close(self) -> None:
         self._waiting.clear()
         for task in self.requests:
             task.cancel()
+
+    async def _attempt(self, element: Element) -> dict[str, Any]:
+        ticket = _Ticket(element, self._scheduler.loop.create_future())
+        self._waiting.append(ticket)
+        if not self._timer:
+            self._schedule()
+        if isinstance(result := await ticket.result, BaseException):
+            raise result
+        return result
 
     def _schedule(self) -> None:
         """Even without a pause, the other wakes of this turn of the event loop can join."""
@@ -177,7 +173,8 @@ class SharedRequests:
 
     async def _send(self, tickets: list[_Ticket]) -> None:
         elements = [ticket.element for ticket in tickets]
-        claim = self._refill.claim_for(_waiting_slots(tickets))
+        ending = [ticket.result for ticket in tickets if ticket.element.frees_slot()]
+        claim = self._refill.claim_for(len(ending))
         try:
             results, answer = await send_wakes(self._session, self._path, elements, claim)
         except HeadwaterError as error:
@@ -188,12 +185,9 @@ class SharedRequests:
             results, answer = [error] * len(tickets), {}
         # A server of an older version ignores the claim, and sends no wakes.
         if wakes := answer.get("wakes"):
-            self._refill.receive(wakes, answer.get("streams", []), _waiting_slots(tickets))
+            slots = len([result for result in ending if not result.done()])
+            self._refill.receive(wakes, answer.get("streams", []), slots)
         _settle(tickets, results)
-
-
-def _waiting_slots(tickets: list[_Ticket]) -> int:
-    return len([it for it in tickets if it.element.frees_slot and not it.result.done()])
 
 
 def _settle(tickets: list[_Ticket], results: list[Result]) -> None:

@@ -6,7 +6,7 @@ from contextlib import suppress
 from typing import Any, NamedTuple
 
 from .._errors import ClientClosed, HeadwaterError, log
-from .._leases import HeldLease, held
+from .._leases import HeldLease, LeasedWriter, held
 from .._projection.feed import Entry
 from .._projection.group import Unread, messages_in
 from .._results import Batch
@@ -47,9 +47,7 @@ class Turn(Delivery):
         self._attempt = wake["attempt"]
         self._cursor = cursor = parse_cursor(wake["streams"][0])
         self._alarm: Alarm = Alarm(wake)
-        self._held = HeldLease(self._on_fenced_write, set(), self._alarm.set)
-        # Only the first ack that ends the turn may claim a stream for its slot.
-        self._has_claimed_next = False
+        self._writers: set[LeasedWriter] = set()
         self._in_progress.add(cursor.stream_id)
         self._changed = Signal()
         self._is_stopped = False
@@ -59,9 +57,8 @@ class Turn(Delivery):
         self.failure: dict[str, object] = {}
         # The offset after a batch whose handler has returned, while writers have its messages.
         self._unflushed: str | None = None
-        self._first = self._batch_of(entry) if entry else None
-        # A shared read fills in its batch.
-        self.unread = self._shared_start() if cursor.pending and not entry else None
+        # The first batch, or the place into which a shared read puts it.
+        self.first = self._batch_of(entry) if entry else self._shared_start()
 
     def _batch_of(self, entry: Entry) -> Batch:
         return Batch(
@@ -85,7 +82,7 @@ class Turn(Delivery):
         unread = Unread(entry, cursor.acked_offset, False, start=cursor.acked_offset)
         # A backlog would exceed its batch, and be read again.
         page_bytes = PAGE_BYTES_PER_MESSAGE * self._processing.max_batch
-        return unread if unread.missing_bytes() <= page_bytes else None
+        return unread if cursor.pending and unread.missing_bytes() <= page_bytes else None
 
     def stop(self) -> None:
         """The worker shuts down."""
@@ -94,7 +91,7 @@ class Turn(Delivery):
         self.interrupt()
 
     async def run(self, shared_read: asyncio.Task[Any] | None) -> None:
-        held[self.lease] = self._held
+        held[self.lease] = HeldLease(self._on_fenced_write, self._writers, self._alarm.set)
         try:
             with self._until_interrupted():
                 self._check_interruption()
@@ -122,13 +119,12 @@ class Turn(Delivery):
             await self._report(self._cursor.stream_id, error)
 
     def _take_first(self) -> Batch | None:
-        first = self.unread.batch if self.unread else self._first
-        self._first = self.unread = None
-        return first
+        first, self.first = self.first, None
+        return first.batch if isinstance(first, Unread) else first
 
     def _finish(self, name: str, offset: str) -> bool:
         self._alarm.is_in_handler = False
-        if not self._held.writers:
+        if not self._writers:
             return self._finish_flushed(offset)
         self._unflushed = offset
         return False
@@ -144,7 +140,7 @@ class Turn(Delivery):
 
     async def _flush(self) -> None:
         if self._unflushed:
-            for writer in list(self._held.writers):
+            for writer in list(self._writers):
                 await writer.flush_from_any_loop()
             self._finish_flushed(self._unflushed)
             self._unflushed = None
@@ -156,9 +152,7 @@ class Turn(Delivery):
             if self._alarm.finished is not None:
                 ack["alarm_at_ms"] = self._alarm.finished
         body = {"lease": self.lease, "acks": acks, "done": done, **self.failure}
-        frees_slot = done and not self._has_claimed_next
-        self._has_claimed_next |= done
-        result = await self._pool.acks.send(Element(self, body, frees_slot))
+        result = await self._pool.acks.send(Element(self, body))
         self.has_ended |= done
         return result
 

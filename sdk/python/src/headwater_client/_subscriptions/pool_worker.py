@@ -9,7 +9,7 @@ from .._errors import ClientClosed, foreign
 from .._http import json_request
 from .._http.retries import FIRST_DELAY_SECONDS, LIVE
 from .._projection.feed import Entry
-from .._projection.group import GroupReads, groups
+from .._projection.group import GroupReads, Unread, groups
 from .._scheduler import GRACE_SECONDS, Signal
 from .._session import Session
 from .common import Processing
@@ -168,7 +168,7 @@ class PoolWorker:
 
     def _start_reads(self, turns: list[Turn]) -> dict[Turn, asyncio.Task[bool]]:
         """The streams of a claim share reads. A lone one is read by its own request."""
-        unread = {turn: turn.unread for turn in turns if turn.unread}
+        unread = {turn: turn.first for turn in turns if isinstance(turn.first, Unread)}
         remaining, reads = iter(unread), {}
         for group in groups(unread.values()):
             members = [next(remaining) for _ in group]
