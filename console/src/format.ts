@@ -34,10 +34,12 @@ export function ago(atMs: number): string {
   return ms < 3000 ? "now" : `${duration(ms)} ago`
 }
 
-/** A key can expire later than a `Date` can say. */
-export const date = (atMs: number): string => DATE.format(Math.min(atMs, 8e15))
+/** The expiry of a key and an alarm can be later than a `Date` can say. */
+const LATEST_MS = 8e15
 
-export const time = (atMs: number): string => TIME.format(atMs)
+export const date = (atMs: number): string => DATE.format(Math.min(atMs, LATEST_MS))
+
+export const time = (atMs: number): string => TIME.format(Math.min(atMs, LATEST_MS))
 
 export const dateTime = (atMs: number): string => `${date(atMs)}, ${time(atMs)}`
 

@@ -22,6 +22,8 @@ import {
 const POOL = "/-/subscriptions/demo/mailer"
 const ERROR = "TypeError: <b>no address</b>"
 
+const STALLS_FOR_LONGEST_DELAY = 8
+
 const mails = (count) => range(count, (number) => ({ mail: number }))
 
 /** A server with a pool for `mail-*`, and the requests of its workers. */
@@ -36,10 +38,18 @@ async function setUpPool(t, ...flags) {
     (await send("POST", `${POOL}/claim`, { worker: "worker-7", limit: 1 })).json().wakes[0]
   const finish = ({ lease }, outcome) =>
     send("POST", `${POOL}/ack`, { lease, done: true, ...outcome })
-  /** The only ready stream fails twice, and is then delayed for long. */
-  async function fail(error = ERROR) {
-    await finish(await claim(), { error })
-    await finish(await claim(), { error, retry_after_ms: 3_600_000 })
+  const outcomes = {}
+  /** The only ready stream fails until its delay is a minute. Earlier ones fail again with it. */
+  async function fail(error = ERROR, retry_after_ms = undefined) {
+    for (let stalls = 0; stalls < STALLS_FOR_LONGEST_DELAY; stalls++) {
+      await send("PATCH", POOL, { retry_now: true })
+      const claimed = await send("POST", `${POOL}/claim`, { worker: "worker-7", limit: 10 })
+      for (const wake of claimed.json().wakes) {
+        const { path } = wake.streams[0]
+        outcomes[path] ??= { error, retry_after_ms }
+        await finish(wake, outcomes[path])
+      }
+    }
   }
   return { ...setup, dialog: page.getByRole("dialog"), linkOf, seek, claim, finish, fail }
 }
@@ -52,7 +62,9 @@ test("a stuck stream shows its error and its message, and the keyboard skips tha
   await seek("mail-1", { record: 150 })
   await fail()
   await open("/")
-  await follow(page.getByRole("navigation"), "Subscriptions")
+  await shows(page.locator("h1"), "The handlers of pools keep failing at 1 stream")
+  await inspect(page, "failing-overview")
+  await follow(page, "1 failing stream in the pools of demo")
   await follow(page, "mailer")
   const failing = panel(page, "Failing streams")
   for (const text of ["is stuck at #150", ERROR, "worker-7", '"mail": 150', "250 messages since"]) {
@@ -87,11 +99,16 @@ test("a stuck stream shows its error and its message, and the keyboard skips tha
 test("a stream that waits for a rate limit comes after a stuck one", async (t) => {
   const { page, dialog, open, send, fail } = await setUpPool(t)
   await send("PUT", "/demo/mail-1", mails(1))
-  await fail("RetryAfter: the handler has asked for a delay of 1 s")
+  await fail("RetryAfter: the handler has asked for a delay of 1 h", 3_600_000)
   await send("PUT", "/demo/mail-2", mails(1))
   await fail()
   await open(POOL)
-  await shows(page.locator(".failure > p"), "mail-2 is stuck at #0", "mail-1 is waiting at #0")
+  await shows(
+    page.locator(".failure > p"),
+    "mail-2 is stuck at #0",
+    "mail-1 is delayed by its handler at #0",
+  )
+  await shows(panel(page, "Failing streams").getByRole("link"), "mail-2")
   await page.getByRole("button", { name: "Skip this message…" }).last().click()
   await sees(dialog, "has only asked for a delay")
 })
@@ -147,6 +164,29 @@ test("a skip warns of other failures, and changes nothing if the cursor has move
   await dialog.getByLabel("From").fill("4")
   await press(dialog, "Move the cursor")
   await sees(dialog, "byte 4 is inside the message at byte 3")
+})
+
+test("alarms show their times, and one that keeps failing can be cleared", async (t) => {
+  const { page, dialog, open, send, linkOf, seek, fail } = await setUpPool(t)
+  const alarms = { "mail-1": Date.now() - 600_000, "mail-2": Number.MAX_SAFE_INTEGER }
+  for (const [name, alarm_at_ms] of Object.entries(alarms)) {
+    await send("PUT", `/demo/${name}`, mails(3))
+    await seek(name, { offset: "now", alarm_at_ms })
+  }
+  await fail()
+  await open(POOL)
+  await sees(panel(page, "Progress"), "2 alarms; the oldest is 10 min late")
+  await sees(panel(page, "All streams").getByRole("row", { name: "mail-2" }), "255479")
+  for (const text of ["is stuck at its alarm", ERROR]) {
+    await sees(panel(page, "Failing streams"), text)
+  }
+  await inspect(page, "stuck-alarm")
+  await press(page, "Clear this alarm…")
+  await sees(dialog, "This clears the alarm of")
+  await press(dialog, "Clear this alarm")
+  await until(async () => (await linkOf("mail-1")).alarm_at_ms === null)
+  assert.equal((await linkOf("mail-1")).has_pending, false)
+  await sees(panel(page, "Progress"), "1 alarm")
 })
 
 test("a seek counts the present messages, and goes exactly where it was confirmed", async (t) => {

@@ -168,6 +168,12 @@ class Alerts(unittest.TestCase):
         self.assertEqual(self.fires(series, 60), set())
         self.assertEqual(self.fires(series, 66), {("HeadwaterPoolLeaseOld", "a:4437")})
 
+    def test_an_alarm_that_stays_due_fires_and_short_delays_do_not(self):
+        late = f"headwater_pool_alarm_late_seconds{{{A}}}"
+        self.assertEqual(self.fires({**SERVERS, late: "30x100"}, 17), set())
+        self.assertEqual(self.fires({**SERVERS, late: line(0, 1, 100)}, 17),
+                         {("HeadwaterPoolAlarmsLate", "a:4437")})
+
     def test_discarded_pending_messages_fire_for_retention_only(self):
         alert = ("HeadwaterPendingMessagesDiscarded", "a:4437")
         for cause, expected in [("retention", {alert}), ("deletion", set())]:

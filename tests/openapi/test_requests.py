@@ -20,8 +20,10 @@ LIMITS = {f"max_{name}": 1_000_000 for name in LIMITED}
 PULL = {"type": "pull-wake", "pattern": "s*", "streams": ["s"], "wake_stream": "wakes"}
 SETTINGS = {**PULL, "lease_ttl_ms": 60_000, "description": "d"}
 CURSOR = {"stream": "s", "offset": START, "incarnation": None}
-SEEK_CURSOR = {**CURSOR, "record": None, "expected_offset": None}
-LEASE_ACK = {"lease": "", "acks": [CURSOR], "done": False, "error": None, "retry_after_ms": None}
+SEEK_CURSOR = {**CURSOR, "record": None, "expected_offset": None, "alarm_at_ms": None}
+POOL_CURSOR = {**CURSOR, "alarm_at_ms": 0}
+NO_FAILURE = {"error": None, "retry_after_ms": None}
+LEASE_ACK = {"lease": "", "acks": [POOL_CURSOR], "done": False, **NO_FAILURE}
 ACK_CLAIM = {"worker": "w", "limit": 1}
 WAKE = {"wake_id": "w", "generation": 1}
 ACK = {**WAKE, "acks": [CURSOR], "done": False}
@@ -168,7 +170,7 @@ class Requests(unittest.TestCase):
         schemas = self.document["components"]["schemas"]
         nested = {"StreamAppend": APPEND, "Cursor": CURSOR, "SeekCursor": SEEK_CURSOR}
         nested |= {"ProducerStamp": APPEND["producer"], "NewStream": APPEND["create"]}
-        nested |= {"AckClaim": ACK_CLAIM, **dict(POOL_EXAMPLES.values())}
+        nested |= {"AckClaim": ACK_CLAIM, "PoolCursor": POOL_CURSOR, **dict(POOL_EXAMPLES.values())}
         for name, example in (EXAMPLES | nested).items():
             left_out = {"webhook"} if name == "NewSubscription" else set()
             self.assertEqual(set(schemas[name]["properties"]) - left_out, set(example), name)

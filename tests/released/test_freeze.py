@@ -18,6 +18,8 @@ JSON = " -H Content-Type: application/json"
 PRODUCER = " -H Producer-Id: p -H Producer-Epoch: 0 -H Producer-Seq: 0"
 #: The longest life of a link. Its saved request fails from then on.
 TEN_YEARS_SECONDS = 315_360_000
+#: The time of an alarm that is never due, so that the saved responses stay true.
+YEAR_2120_MS = 4_733_510_400_000
 STORE_FLAGS = ("--store-window", "1ms", "--store-delete-after", "1h")
 
 
@@ -65,6 +67,7 @@ class Freeze(FixtureTest):
         key = self.member(server, f"POST /-/keys{AS_ROOT}{JSON} -d {scopes}", "token")
         subscription = {"type": "pull-wake", "pattern": "job-*", "wake_stream": "wakes"}
         pool = {"type": "pool", "pattern": "inbox.*", "lease_ttl_ms": 600_000}
+        alarm = {"cursors": [{"stream": "inbox.b", "offset": "now", "alarm_at_ms": YEAR_2120_MS}]}
         for write, rest in [
             (f"PUT /-/limits/{bucket}", '-d {"max_streams":100}'),
             (f"PUT /{bucket}/orders", f'-H Stream-Attrs: {{"of":"{bucket}"}} -d ["{bucket}",2]'),
@@ -76,6 +79,8 @@ class Freeze(FixtureTest):
             (f"PUT /-/subscriptions/{bucket}/agents", f"-d {json.dumps(pool)}"),
             (f"PUT /{bucket}/inbox.a", "-d 1"),
             (f"POST /-/subscriptions/{bucket}/agents/claim", '-d {"worker":"w","limit":1}'),
+            (f"PUT /{bucket}/inbox.b", "-d 1"),
+            (f"POST /-/subscriptions/{bucket}/agents/seek", f"-d {json.dumps(alarm)}"),
         ]:
             self.send(server, f"{write}{AS_ROOT}{JSON} {rest}")
         paths = ["streams", "orders", "orders/attrs", "orders/bootstrap", "fork"]

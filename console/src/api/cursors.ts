@@ -20,12 +20,14 @@ const LAST_CHARACTER = "\u{10ffff}"
 
 export const ackedOffset = (link: LinkedStream): number => Math.max(0, Number(link.acked_offset))
 
-export const isFailing = ({ has_pending, attempt = 1, last_error }: LinkedStream): boolean =>
-  has_pending && (attempt >= FAILING_ATTEMPT || !!last_error)
+/** The handler has asked for a delay, for example behind a rate limit. That is no failure. */
+export const isDelayed = ({ retry_after_ms }: LinkedStream): boolean => !!retry_after_ms
 
-/** The handler has thrown `RetryAfter`. Only its text, which all packages share, tells that. */
-export const isPostponed = ({ last_error }: LinkedStream): boolean =>
-  !!last_error?.includes("the handler has asked for a delay")
+export function isFailing(link: LinkedStream): boolean {
+  const { has_pending, alarm_at_ms, attempt = 1, last_error } = link
+  const hasFailed = attempt >= FAILING_ATTEMPT || !!last_error
+  return (has_pending || !!alarm_at_ms) && hasFailed && !isDelayed(link)
+}
 
 export const cursorPath = ({ subscription, stream }: CursorName): string =>
   subscriptionPath(stream.bucket, subscription)

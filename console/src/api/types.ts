@@ -14,6 +14,15 @@ export interface components {
             generation: number;
             wake_id: string;
         };
+        /** @description The claim in the acks of a pool's worker. */
+        AckClaim: {
+            /**
+             * Format: int64
+             * @description The most wakes.
+             */
+            limit: number;
+            worker: string;
+        };
         AckResult: {
             next_wake: boolean;
             ok: boolean;
@@ -102,6 +111,11 @@ export interface components {
             bytes?: number;
             /** Format: int64 */
             created_at_ms: number;
+            /**
+             * Format: int64
+             * @description In a listing: the streams of its pools that keep failing, if there are any.
+             */
+            failing_streams?: number;
             retention_rule?: string;
             /** Format: int64 */
             streams: number;
@@ -303,7 +317,7 @@ export interface components {
         };
         /** @description The ack of a pool's wake. */
         LeaseAck: {
-            acks?: components["schemas"]["Cursor"][] | null;
+            acks?: components["schemas"]["PoolCursor"][] | null;
             done?: boolean | null;
             /** @description With done: why the turn has failed. The server keeps the first 512 bytes. */
             error?: string | null;
@@ -338,9 +352,11 @@ export interface components {
             acked_offset: string;
             /** @description When a pending stream is shown: the record at acked_offset. It is null unless the stream is JSON, and if storage is slow. */
             acked_record?: number | null;
+            /** @description When a pool is shown: the time of the stream's alarm. */
+            alarm_at_ms?: number | null;
             /**
              * Format: int64
-             * @description When a pool is shown: 1 plus the stalls since the cursor has moved.
+             * @description When a pool is shown: 1 plus the stalls since the stream has last made progress.
              */
             attempt?: number;
             discarded?: components["schemas"]["DiscardedRange"];
@@ -348,9 +364,9 @@ export interface components {
             /** @description When a pool is shown: the worker that has the lease of this stream. */
             holder?: string | null;
             incarnation?: string;
-            /** @description When a pending stream of a pool is shown: the error of its last stall. */
+            /** @description When a pending or stalled stream of a pool is shown: the error of its last stall. */
             last_error?: string | null;
-            /** @description When a pending stream of a pool is shown: the worker of its last stall. */
+            /** @description When a pending or stalled stream of a pool is shown: the worker of its last stall. */
             last_worker?: string | null;
             /** @description When a pool is shown: the time of that worker's claim. */
             leased_since?: string | null;
@@ -361,6 +377,8 @@ export interface components {
             pending_messages?: number | null;
             /** @description When a pending stream is shown: the time of its first pending message. It is null if that has no stored time, and if storage is slow. */
             pending_since?: string | null;
+            /** @description When a pending or stalled stream of a pool is shown: the delay that its handler has asked for at its last stall. Such a stream is delayed, and not failing. */
+            retry_after_ms?: number | null;
             tail_offset: string;
         };
         Me: {
@@ -467,10 +485,22 @@ export interface components {
             url: string;
             version: string;
         };
+        /** @description A cursor in the ack of a pool's wake. */
+        PoolCursor: {
+            /** @description Sets the stream's alarm to this Unix time in milliseconds. 0 clears it. */
+            alarm_at_ms?: number | null;
+            incarnation?: string | null;
+            offset: string;
+            stream: string;
+        };
         PoolWake: {
+            /** @description The time of the stream's alarm, in Unix milliseconds. */
+            alarm_at_ms: number | null;
+            /** @description Whether that time had come at the claim. */
+            alarm_due: boolean;
             /**
              * Format: int64
-             * @description 1 plus the stalls since the cursor has moved.
+             * @description 1 plus the stalls since the stream has last made progress.
              */
             attempt: number;
             /** Format: int64 */
@@ -710,6 +740,8 @@ export interface components {
             cursors: components["schemas"]["SeekCursor"][];
         };
         SeekCursor: {
+            /** @description Only in a pool: sets the stream's alarm to this Unix time in milliseconds. 0 clears it. */
+            alarm_at_ms?: number | null;
             /** @description The seek is refused unless this is the present acked_offset. */
             expected_offset?: string | null;
             incarnation?: string | null;
@@ -804,6 +836,11 @@ export interface components {
             disk: components["schemas"]["Disk"];
             /** @description The error responses of the last 15 minutes. */
             errors: components["schemas"]["ErrorCount"][];
+            /**
+             * Format: int64
+             * @description The streams of pools that have failed twice or more in a row.
+             */
+            failing_streams: number;
             /** Format: int64 */
             interval_ms: number;
             /** Format: int64 */
@@ -946,6 +983,13 @@ export interface components {
             streams: components["schemas"]["StreamEntry"][];
         };
         Subscription: {
+            /** @description Only for a pool: for how long its oldest alarm has been due. It is null if none is due. */
+            alarm_late_ms?: number | null;
+            /**
+             * Format: int64
+             * @description Only for a pool: the number of its streams that have an alarm.
+             */
+            alarms?: number;
             created_at: string;
             description: string | null;
             /** Format: int64 */
@@ -981,6 +1025,13 @@ export interface components {
             webhook: components["schemas"]["Webhook"] | null;
         };
         SubscriptionEntry: {
+            /** @description Only for a pool: for how long its oldest alarm has been due. It is null if none is due. */
+            alarm_late_ms?: number | null;
+            /**
+             * Format: int64
+             * @description Only for a pool: the number of its streams that have an alarm.
+             */
+            alarms?: number;
             created_at: string;
             description: string | null;
             /** Format: int64 */
@@ -1086,6 +1137,14 @@ export interface components {
         WakeResults: {
             results: components["schemas"]["WakeResult"][];
         };
+        /** @description The response to an ack with a claim. */
+        WakeResultsWithClaim: {
+            results: components["schemas"]["WakeResult"][];
+            /** @description The first messages of some of these wakes, from their acked_offset on. */
+            streams: components["schemas"]["ReadResult"][];
+            /** @description Empty if no stream is ready, or if only the claim was refused. */
+            wakes: components["schemas"]["PoolWake"][];
+        };
         Webhook: {
             signing: components["schemas"]["WebhookSigning"];
             url: string;
@@ -1106,6 +1165,7 @@ export interface components {
     pathItems: never;
 }
 export type Ack = components['schemas']['Ack'];
+export type AckClaim = components['schemas']['AckClaim'];
 export type AckResult = components['schemas']['AckResult'];
 export type AppendResult = components['schemas']['AppendResult'];
 export type AuditCredential = components['schemas']['AuditCredential'];
@@ -1158,6 +1218,7 @@ export type NewSplit = components['schemas']['NewSplit'];
 export type NewStream = components['schemas']['NewStream'];
 export type NewSubscription = components['schemas']['NewSubscription'];
 export type Node = components['schemas']['Node'];
+export type PoolCursor = components['schemas']['PoolCursor'];
 export type PoolWake = components['schemas']['PoolWake'];
 export type PoolWakes = components['schemas']['PoolWakes'];
 export type Problem = components['schemas']['Problem'];
@@ -1196,6 +1257,7 @@ export type Usage = components['schemas']['Usage'];
 export type Version = components['schemas']['Version'];
 export type WakeResult = components['schemas']['WakeResult'];
 export type WakeResults = components['schemas']['WakeResults'];
+export type WakeResultsWithClaim = components['schemas']['WakeResultsWithClaim'];
 export type Webhook = components['schemas']['Webhook'];
 export type WebhookDestination = components['schemas']['WebhookDestination'];
 export type WebhookSigning = components['schemas']['WebhookSigning'];

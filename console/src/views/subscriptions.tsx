@@ -10,7 +10,13 @@ import { Choice } from "../ui/controls"
 import { type Column, Pager, Table, Top } from "../ui/layout"
 import { ErrorText, Name } from "../ui/text"
 import { Refused } from "./refused"
-import { leasedText, PauseButton, pendingText, RetryButton } from "./subscription/subscription"
+import {
+  alarmsText,
+  leasedText,
+  PauseButton,
+  pendingText,
+  RetryButton,
+} from "./subscription/subscription"
 
 /** Without `bucket`, it shows the first one that has subscriptions. */
 export function Subscriptions({ bucket }: { bucket?: string }) {
@@ -69,6 +75,7 @@ function List({ bucket }: { bucket: string }) {
     </>
   )
   const hasPool = page.data?.subscriptions.some((it) => it.type === "pool")
+  const hasAlarms = page.data?.subscriptions.some((it) => it.alarms)
   const columns: Column<SubscriptionEntry>[] = [
     { title: "Subscription", cell: link },
     {
@@ -78,6 +85,7 @@ function List({ bucket }: { bucket: string }) {
     },
     { title: "Pending", cell: pendingText },
     ...(hasPool ? [{ title: "Leased", cell: leasedText }] : []),
+    ...(hasAlarms ? [{ title: "Alarms", cell: alarmsText }] : []),
     { title: "Last error", cell: (it) => <Name text={it.last_error ?? "none"} /> },
     { title: "", cell: actions },
   ]

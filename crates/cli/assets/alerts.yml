@@ -443,6 +443,19 @@ groups:
             A worker keeps renewing the lease of a handler that hangs, so no other worker gets that
             stream. Find the holder of the lease, and restart it.
 
+      - alert: HeadwaterPoolAlarmsLate
+        # An alarm waits for the running turn of its stream. Raise the threshold for long handlers.
+        expr: headwater_pool_alarm_late_seconds > 600
+        for: 5m
+        labels:
+          severity: ticket
+        annotations:
+          runbook: docs/runbook.md#alarms-are-late
+          summary: "An alarm in a pool of {{ $labels.instance }} is more than ten minutes late"
+          description: >-
+            No worker has handled an alarm that is due, so a timeout or a scheduled job has not run.
+            `headwater subscription show` prints how late the oldest alarm of a pool is.
+
       - alert: HeadwaterPendingMessagesDiscarded
         expr: increase(headwater_subscription_discarded_bytes_total{cause="retention"}[15m]) > 0
         labels:

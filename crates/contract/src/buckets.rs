@@ -15,6 +15,9 @@ pub struct Bucket {
     pub retention_rule: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub subscriptions: Option<usize>,
+    /// In a listing: the streams of its pools that keep failing, if there are any.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub failing_streams: Option<usize>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub bytes: Option<u64>,
 }

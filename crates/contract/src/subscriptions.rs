@@ -98,6 +98,13 @@ pub struct SubscriptionEntry {
     /// Only for a pool.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub leased_streams: Option<usize>,
+    /// Only for a pool: the number of its streams that have an alarm.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub alarms: Option<usize>,
+    /// Only for a pool: for how long its oldest alarm has been due. It is null if none is due.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(extend("nullable" = true))]
+    pub alarm_late_ms: Option<Option<u64>>,
     pub pending_streams: usize,
     pub pending_since: Option<String>,
     pub next_attempt_at: Option<String>,
@@ -151,9 +158,13 @@ pub struct LinkedStream {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(extend("nullable" = true))]
     pub leased_since: Option<Option<String>>,
-    /// When a pool is shown: 1 plus the stalls since the cursor has moved.
+    /// When a pool is shown: 1 plus the stalls since the stream has last made progress.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub attempt: Option<u64>,
+    /// When a pool is shown: the time of the stream's alarm.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(extend("nullable" = true))]
+    pub alarm_at_ms: Option<Option<u64>>,
     /// When a pending stream is shown: the record at acked_offset. It is null unless the stream is
     /// JSON, and if storage is slow.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -169,14 +180,19 @@ pub struct LinkedStream {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(extend("nullable" = true))]
     pub pending_since: Option<Option<String>>,
-    /// When a pending stream of a pool is shown: the error of its last stall.
+    /// When a pending or stalled stream of a pool is shown: the error of its last stall.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(extend("nullable" = true))]
     pub last_error: Option<Option<String>>,
-    /// When a pending stream of a pool is shown: the worker of its last stall.
+    /// When a pending or stalled stream of a pool is shown: the worker of its last stall.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(extend("nullable" = true))]
     pub last_worker: Option<Option<String>>,
+    /// When a pending or stalled stream of a pool is shown: the delay that its handler has asked
+    /// for at its last stall. Such a stream is delayed, and not failing.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(extend("nullable" = true))]
+    pub retry_after_ms: Option<Option<u64>>,
 }
 
 #[derive(Serialize, Deserialize, JsonSchema)]
@@ -231,6 +247,10 @@ pub struct SeekCursor {
     pub expected_offset: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub incarnation: Option<String>,
+    /// Only in a pool: sets the stream's alarm to this Unix time in milliseconds. 0 clears it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(range(max = 9_007_199_254_740_991_u64))]
+    pub alarm_at_ms: Option<u64>,
 }
 
 #[derive(Debug, Clone, Serialize, JsonSchema)]
@@ -239,6 +259,17 @@ pub struct Cursor {
     pub offset: String,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub incarnation: Option<String>,
+}
+
+/// A cursor in the ack of a pool's wake.
+#[derive(Serialize, JsonSchema)]
+pub struct PoolCursor {
+    #[serde(flatten)]
+    pub cursor: Cursor,
+    /// Sets the stream's alarm to this Unix time in milliseconds. 0 clears it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(range(max = 9_007_199_254_740_991_u64))]
+    pub alarm_at_ms: Option<u64>,
 }
 
 #[derive(Serialize, JsonSchema)]
@@ -270,10 +301,14 @@ pub struct PoolWakes {
 pub struct PoolWake {
     #[serde(flatten)]
     pub wake: Lease,
-    /// 1 plus the stalls since the cursor has moved.
+    /// 1 plus the stalls since the stream has last made progress.
     pub attempt: u64,
     /// For the header Stream-Lease, and for ack and release.
     pub lease: String,
+    /// The time of the stream's alarm, in Unix milliseconds.
+    pub alarm_at_ms: Option<u64>,
+    /// Whether that time had come at the claim.
+    pub alarm_due: bool,
 }
 
 /// One wake of a pool, or several.
@@ -311,7 +346,7 @@ pub struct AckClaim {
 #[derive(Serialize, JsonSchema)]
 pub struct LeaseAck {
     pub lease: String,
-    pub acks: Option<Vec<Cursor>>,
+    pub acks: Option<Vec<PoolCursor>>,
     pub done: Option<bool>,
     /// With done: why the turn has failed. The server keeps the first 512 bytes.
     pub error: Option<String>,

@@ -5,10 +5,11 @@ use std::ops::Range;
 
 use crate::entry::{Effects, Entry, SubscriptionChange};
 use crate::ids::{Offset, StreamId, StreamName};
-use crate::state::State;
+use crate::state::{Now, State};
 
 /// A stream that an entry creates, changes or ends.
 #[derive(Debug, Clone, PartialEq, Eq)]
+#[expect(clippy::struct_excessive_bools, reason = "they are independent")]
 pub struct StreamChange {
     /// The incarnation.
     pub id: StreamId,
@@ -16,6 +17,8 @@ pub struct StreamChange {
     pub name: StreamName,
     /// Whether the stream is deleted or expires.
     pub ends: bool,
+    /// Whether it ends because its lifetime is over. Only [`State::change_at`] sets this.
+    pub expires: bool,
     /// Whether the stream had a retention rule, or gets one.
     pub has_rule: bool,
     /// Whether its retention boundary moves.
@@ -27,12 +30,14 @@ pub struct StreamChange {
 impl StreamChange {
     /// A stream that is created.
     pub fn created(id: StreamId, name: StreamName) -> Self {
-        Self { id, name, ends: false, has_rule: false, trims: false, lost: Range::default() }
+        let (ends, expires, has_rule, trims, lost) = Default::default();
+        Self { id, name, ends, expires, has_rule, trims, lost }
     }
 
     /// Adds a later change of the same stream.
     pub fn merge(&mut self, later: &Self) {
         self.ends |= later.ends;
+        self.expires |= later.expires;
         self.has_rule |= later.has_rule;
         self.trims |= later.trims;
         self.lost = later.lost.clone();
@@ -62,6 +67,14 @@ impl Entry {
 }
 
 impl State {
+    /// Like [`Self::change_by`], for an entry that was decided at `now`.
+    #[inline]
+    pub fn change_at(&self, entry: &Entry, now: Now) -> Option<StreamChange> {
+        let mut change = self.change_by(entry)?;
+        change.expires = change.ends && self.stream(change.id).is_some_and(|it| it.expired(now));
+        Some(change)
+    }
+
     /// The change that `entry` will make. Call this before the entry is applied.
     #[inline]
     pub fn change_by(&self, entry: &Entry) -> Option<StreamChange> {
@@ -84,7 +97,8 @@ impl State {
                         | Entry::Published { retain: true, .. }
                 );
                 let lost = if ends { stream.retained()..stream.tail } else { Range::default() };
-                Some(StreamChange { id, name: stream.name.clone(), ends, has_rule, trims, lost })
+                let name = stream.name.clone();
+                Some(StreamChange { id, name, ends, expires: false, has_rule, trims, lost })
             }
         }
     }

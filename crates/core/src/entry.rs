@@ -11,7 +11,7 @@ use crate::access::{Key, KeyId};
 use crate::content::ContentType;
 use crate::ids::{
     BlobId, Boundary, BucketId, NodeTime, Offset, Record, ShardNo, StreamId, StreamName,
-    SubscriptionName,
+    SubscriptionName, WallTime,
 };
 use crate::limits::BucketLimits;
 use crate::retention_rule::RetentionRule;
@@ -220,7 +220,7 @@ pub enum SubscriptionChange {
     Unlinked(StreamName),
     /// Streams were linked at these offsets, or acknowledged up to them.
     CursorsSet(Vec<(StreamId, Offset)>),
-    /// A stream has ended or was unlinked.
+    /// A stream has ended or was unlinked. Its alarm goes with its cursor.
     CursorRemoved(StreamId),
     /// A wake, a lease or a retry has begun, changed or ended.
     Progressed(Progress),
@@ -230,6 +230,8 @@ pub enum SubscriptionChange {
     LeasesBegun(Vec<StreamLease>),
     /// The leases of a pool with these generations have ended.
     LeasesEnded(Vec<u64>),
+    /// The alarms of these streams in a pool were set, or cleared.
+    AlarmsSet(Vec<(StreamId, Option<WallTime>)>),
 }
 
 impl SubscriptionChange {
@@ -240,6 +242,7 @@ impl SubscriptionChange {
             Self::CursorsSet(cursors) => cursors.is_empty(),
             Self::LeasesBegun(leases) => leases.is_empty(),
             Self::LeasesEnded(generations) => generations.is_empty(),
+            Self::AlarmsSet(alarms) => alarms.is_empty(),
             _ => false,
         }
     }

@@ -9,6 +9,7 @@
 //! What is pending is not stored: it follows from tails and cursors, so a crash loses no wake.
 //! A pool has one such wake for each stream, which begins with its claim (`pool.rs`).
 
+mod alarm;
 mod keys;
 mod links;
 mod pool;
@@ -23,6 +24,7 @@ mod worker;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+pub use self::alarm::{ALARM_MS_MAX, Alarm, AlarmChange};
 pub(crate) use self::keys::add as add_webhook_key;
 pub use self::links::{Link, LinkPage, LinkStart, LinkType, PageSize};
 pub use self::pool::{LEASES_MAX, Offer, PoolClaim, is_failing, stall_delay_ms};
@@ -80,7 +82,7 @@ pub enum Verb {
     Link(Vec<StreamName>, Vec<Tail>),
     /// `DELETE …/streams/{path}`.
     Unlink(StreamName),
-    /// Removes the cursor of a stream that has ended.
+    /// Removes the cursor and the alarm of a stream that has ended.
     RemoveCursor(StreamId),
     /// Begins a wake, or tries again to append its event.
     Wake(Attempt),
@@ -225,8 +227,16 @@ impl State {
 
     /// Whether a subscription of this shard is a pool.
     pub fn has_pool(&self) -> bool {
-        let mut all = self.buckets.values().flat_map(|bucket| bucket.subscriptions.values());
-        all.any(|subscription| subscription.definition.config.is_pool())
+        self.subscriptions().any(|subscription| subscription.definition.config.is_pool())
+    }
+
+    /// Whether a pool of this shard has an alarm.
+    pub fn has_alarm(&self) -> bool {
+        self.subscriptions().any(|subscription| !subscription.alarms.is_empty())
+    }
+
+    fn subscriptions(&self) -> impl Iterator<Item = &Subscription> {
+        self.buckets.values().flat_map(|bucket| bucket.subscriptions.values())
     }
 
     pub(crate) fn apply_subscription(
@@ -249,7 +259,11 @@ impl State {
             (Change::CursorsSet(cursors), Some(found)) => {
                 found.cursors.extend(cursors.iter().copied());
             }
-            (Change::CursorRemoved(stream), Some(found)) => drop(found.cursors.remove(stream)),
+            (Change::CursorRemoved(stream), Some(found)) => {
+                found.cursors.remove(stream);
+                found.alarms.remove(stream);
+            }
+            (Change::AlarmsSet(alarms), Some(found)) => found.apply_alarms_set(alarms),
             (Change::Announced(tails), Some(found)) => found.announced.clone_from(tails),
             (Change::LeasesBegun(leases), Some(found)) => found.apply_leases_begun(leases),
             (Change::LeasesEnded(generations), Some(found)) => {

@@ -3,6 +3,7 @@
 
 use std::time::Duration;
 
+use headwater_core::state::State;
 use headwater_format::manifest::Features;
 use headwater_storage::Error;
 
@@ -11,10 +12,27 @@ use crate::{Engine, Remote};
 /// How often a wait checks whether the object store has the new format.
 const CHECK_INTERVAL: Duration = Duration::from_millis(20);
 
+/// The major and minor number of the first version with alarms.
+const FIRST_WITH_ALARMS: (u64, u64) = (0, 14);
+
 impl Engine {
     /// Must succeed before a pool is created.
     pub fn allow_pools(&self) -> Result<(), Error> {
         self.allow(Features::POOLS)
+    }
+
+    /// Lets the pools take alarms from now on, unless an older node runs, which could then no
+    /// longer take over. Until then, they refuse each request that would set one.
+    pub fn allow_alarms(&self) -> Result<(), Error> {
+        if let Some(Remote::Owner(owner)) = self.remote()
+            && !owner.data_features().alarms
+            && owner.client().has_running_member_before(FIRST_WITH_ALARMS)?
+        {
+            return Ok(());
+        }
+        self.allow(Features::ALARMS)?;
+        self.subscriptions.accept_alarms();
+        Ok(())
     }
 
     /// Returns when the manifest has `features`, and so does the object store of an owner.
@@ -34,9 +52,15 @@ impl Engine {
 
     /// A replica, a backup or the target of a split can have a later log than its manifest.
     pub(super) fn declare_recovered_pools(&self) {
-        let has_pool = self.shards.all().iter().any(|shard| shard.lock().state.has_pool());
-        if has_pool && let Err(error) = self.log.store.allow(Features::POOLS) {
-            tracing::warn!(%error, "the manifest cannot declare pools until the next start");
+        let in_any_shard = |has: fn(&State) -> bool| {
+            self.shards.all().iter().any(|shard| has(&shard.lock().state))
+        };
+        if !in_any_shard(State::has_pool) {
+            return;
+        }
+        let used = if in_any_shard(State::has_alarm) { Features::ALARMS } else { Features::POOLS };
+        if let Err(error) = self.log.store.allow(used) {
+            tracing::warn!(%error, "the manifest cannot declare its features until the next start");
         }
     }
 }

@@ -34,12 +34,12 @@ use super::{
 };
 
 /// The newest version of the manifest, and the newest kind of entry, version of images and flags of
-/// properties that such a data directory may have. A new one needs a new version of the manifest:
-/// earlier programs then refuse the directory instead of reporting damage.
-const FORMAT: (u32, u8, u8, u8) = (9, 40, 8, 1);
+/// properties that such a data directory may have. A new one needs a new version or feature of the
+/// manifest: earlier programs then refuse the directory instead of reporting damage.
+const FORMAT: (u32, u8, u8, u8) = (9, 41, 9, 1);
 const _: () = assert!(
     matches!(FORMAT, (manifest::VERSION_MAX, KIND_MAX, IMAGE_VERSION_MAX, PROPERTY_FLAGS_MAX)),
-    "a new kind of entry, version of images or property needs a new version of the manifest"
+    "a new kind of entry, version of images or property needs a new feature of the manifest"
 );
 
 /// Why a data directory could not be opened.

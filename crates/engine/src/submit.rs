@@ -408,7 +408,7 @@ impl Writer {
                 shard.state.allows(&logged.entry),
                 "invariant violated: only the drop changes a bucket that is fenced or has moved"
             );
-            if let Some(change) = shard.state.change_by(&logged.entry) {
+            if let Some(change) = shard.state.change_at(&logged.entry, now) {
                 if change.ends {
                     ended.push(change.name.clone());
                 }

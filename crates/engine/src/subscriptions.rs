@@ -18,6 +18,7 @@ mod pending;
 mod pending_messages;
 mod pool;
 mod pool_acks;
+mod pool_alarms;
 mod pool_claims;
 mod pool_lag;
 mod pool_queue;
@@ -34,12 +35,13 @@ mod wake_streams;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 use std::sync::atomic::AtomicUsize;
+use std::time::Duration;
 
 use headwater_core::command::Command;
 use headwater_core::ids::{
     BucketId, Lsn, NodeTime, Offset, StreamId, StreamName, SubscriptionName,
 };
-use headwater_core::refusal::Refusal;
+use headwater_core::refusal::{Refusal, SubscriptionRefusal};
 use headwater_core::subscription::{Due, Quota, SubscriptionCommand, Verb};
 use headwater_core::values::{Definition, Destination, Progress, Subscription};
 use headwater_format::hash::IdHash;
@@ -144,6 +146,8 @@ struct Tracker {
     failing: FailingWebhooks,
     ended_cursors: EndedCursors,
     counts: SubscriptionCounts,
+    /// Whether [`crate::Engine::allow_alarms`] has succeeded since the start.
+    accepts_alarms: bool,
 }
 
 /// The subscriptions of one bucket.
@@ -195,6 +199,8 @@ pub struct SubscriptionCounts {
     pub expired_leases: u64,
     /// Leases that have ended as stalls.
     pub stalls: u64,
+    /// Alarms whose streams have expired.
+    pub expired_alarms: u64,
     /// Pending bytes that retention has discarded, once for each subscription.
     pub trimmed_bytes: u64,
     /// Pending bytes of streams that were deleted or have expired, once for each subscription.
@@ -245,6 +251,7 @@ impl Subscriptions {
             failing: FailingWebhooks::default(),
             ended_cursors: EndedCursors::default(),
             counts: SubscriptionCounts::default(),
+            accepts_alarms: false,
         });
         Self { shards, clock, log, signal, tracker, incoming, waiting_claims: Arc::default() }
     }
@@ -298,8 +305,18 @@ impl Subscriptions {
             }
             let Some(no) = tracker.timers.pop(now) else { return is_busy };
             tracker.advance(no);
+            if tracker.outdated_alarms(no).next().is_some() {
+                // Requests get the tracker between the steps of a burst of alarms.
+                break;
+            }
         }
         true
+    }
+
+    /// The time until [`Self::drive`] has a timer to serve, if there is one.
+    pub fn until_next_timer(&self) -> Option<Duration> {
+        let next = self.tracker.lock().timers.next()?;
+        Some(Duration::from_millis(next.0.saturating_sub(self.clock.now().node.0)))
     }
 
     /// Stops driving the subscriptions that were deleted or have moved with their bucket.
@@ -475,6 +492,9 @@ impl Tracker {
             let streams = positions.iter().filter_map(|position| position.tail.as_ref());
             let counted = streams.filter(|tail| tracked.pending.is_new_link(tail.stream)).count();
             links.used = links.used.saturating_sub(counted);
+        }
+        if matches!(&verb, Verb::Seek(to) if self.seek_sets_first_alarm(name, to, links)) {
+            return Ok(Err(SubscriptionRefusal::OlderNode.into()));
         }
         let random = self.random();
         let command =

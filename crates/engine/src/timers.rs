@@ -59,7 +59,7 @@ impl<K: Copy + Ord + Hash, T: Copy + Ord> Timers<K, T> {
     }
 
     /// All timers, the earliest first.
-    pub(super) fn iter(&self) -> impl Iterator<Item = (T, K)> {
+    pub(super) fn iter(&self) -> impl DoubleEndedIterator<Item = (T, K)> {
         self.by_time.iter().copied()
     }
 

@@ -361,6 +361,7 @@ fn kind(entry: &Entry) -> &'static str {
             SubscriptionChange::Announced(_) => "announced",
             SubscriptionChange::LeasesBegun(_) => "leases begun",
             SubscriptionChange::LeasesEnded(_) => "leases ended",
+            SubscriptionChange::AlarmsSet(_) => "alarms set",
         },
     }
 }

@@ -59,6 +59,15 @@ impl Client {
         Ok(members)
     }
 
+    /// Whether a running node has a version before `first`, which is a major and a minor number.
+    pub fn has_running_member_before(&self, first: (u64, u64)) -> Result<bool> {
+        let is_older = |version: &str| {
+            let mut numbers = version.split('.').map(|number| number.parse().unwrap_or(0));
+            (numbers.next().unwrap_or(0), numbers.next().unwrap_or(0)) < first
+        };
+        Ok(self.running_members()?.iter().any(|(_, member)| is_older(&member.version)))
+    }
+
     /// All members with their keys.
     pub fn members(&self) -> Result<Vec<(String, Member)>> {
         let mut listed = self.list(Member::PREFIX, "")?;

@@ -1,7 +1,9 @@
 //! A pool whose streams are inboxes. Each `worker` that has claimed an inbox writes to its session
 //! with the lease. `session` checks that no such write follows the claim of a successor, and that
-//! all queued work gets done.
+//! all queued work gets done. `alarms` checks that no alarm is lost, or returns after it was
+//! cleared.
 
+mod alarms;
 mod session;
 mod worker;
 
@@ -80,7 +82,8 @@ impl Pool {
         Ok(())
     }
 
-    /// Queues work in each inbox, and does all of it. The other workers' leases have to expire.
+    /// Queues work in each inbox, and does all of it. The other workers' leases have to expire, and
+    /// all alarms have to ring.
     pub fn check_liveness(&self, world: &World, client: &mut Client) -> Attempt {
         if !self.exists() {
             return Ok(());
@@ -91,7 +94,9 @@ impl Pool {
         let links = loop {
             let pool = expect(client, &Request::new("GET", SUBSCRIPTION), &[200])?.json();
             let links = Link::all_of(&pool)?;
-            if links.iter().all(|link| link.cursor == link.tail) {
+            if links.iter().all(|link| link.cursor == link.tail)
+                && pool["alarms"].as_u64().unwrap_or(0) == 0
+            {
                 break links;
             }
             if began.elapsed() > LIVENESS_TIMEOUT {

@@ -72,7 +72,7 @@ pub trait Deployment {
     /// The command line of each server.
     fn launches(&self) -> Vec<&Launch>;
 
-    /// Whether a node will start with an older binary, which may not know pools.
+    /// Whether a node will start with an older binary, which may not know pools or alarms.
     fn has_old_node(&self) -> bool {
         false
     }

@@ -96,6 +96,11 @@ export function problemsOf(stats: Stats, error?: unknown): Problem[] {
         title: "The disk is almost full",
         detail: `Writes are refused after ${bytes(Math.max(free, 0))} more.`,
       },
+    stats.failing_streams > 0 && {
+      label: "Streams fail",
+      title: `The handlers of pools keep failing at ${count(stats.failing_streams, "stream")}`,
+      detail: "Such a stream is stuck until its handler succeeds, or you skip what it fails at.",
+    },
     !stats.paused &&
       stats.oldest_pending_ms > PENDING_MAX_MS && {
         label: "Subscription behind",

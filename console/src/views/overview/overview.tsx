@@ -6,6 +6,7 @@ import { Link } from "../../router"
 import { HealthIcon } from "../../ui/icons"
 import { Pairs, Panel, useTitle } from "../../ui/layout"
 import { ErrorText, Name } from "../../ui/text"
+import { FailingPools } from "./failing-pools"
 import { FirstSteps } from "./first-steps"
 import { type Problem, problemsOf } from "./health"
 import { Plots } from "./plots"
@@ -38,6 +39,7 @@ export function Overview({ data: stats, error }: Polled<Stats>) {
         <div>
           <h1>{summary.title}</h1>
           <p>{summary.detail}</p>
+          {stats.failing_streams > 0 && <FailingPools failing={stats.failing_streams} />}
           {stats.oldest_pending_ms > PENDING_SHOWN_MS && (
             <p>
               Messages have been pending for {duration(stats.oldest_pending_ms)}.{" "}

@@ -10,6 +10,7 @@ import { type Message, Source } from "../stream/source"
 
 const MOVED =
   "The cursor has moved meanwhile, so nothing was changed. Try again, or pause the subscription first."
+const ALARM_CHANGED = "The alarm has changed meanwhile, so it was not cleared."
 const TOO_OLD = "The console moves a cursor only once the owner runs version 0.14.0 or later."
 
 export class Cursor {
@@ -36,7 +37,14 @@ export class Cursor {
     return (await this.source.page(this.position, { count: 1 })).messages[0]
   }
 
-  async moveTo(position: number): Promise<void> {
+  async clearAlarm(): Promise<void> {
+    // A worker that handles the alarm moves no cursor, so the seek would not notice it.
+    const present = await fetchLink(this.name)
+    if (present?.alarm_at_ms !== this.link.alarm_at_ms) throw new Error(ALARM_CHANGED)
+    await this.moveTo(this.position, { alarm_at_ms: 0 })
+  }
+
+  async moveTo(position: number, alarm: { alarm_at_ms?: number } = {}): Promise<void> {
     const { name, link, source } = this
     // During an upgrade, the owner can still be a version that ignores `expected_offset`.
     if (link.has_pending && link.pending_messages === undefined) throw new Error(TOO_OLD)
@@ -45,6 +53,7 @@ export class Cursor {
       incarnation: source.incarnation,
       expected_offset: link.acked_offset,
       ...(source.isJson ? { record: position } : { offset: offsetText(position) }),
+      ...alarm,
     }
     try {
       await sendJson("POST", `${cursorPath(name)}/seek`, { cursors: [cursor] })

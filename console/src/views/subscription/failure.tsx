@@ -1,12 +1,12 @@
-/** Why a stream of a pool fails, and at which message. */
+/** Why a stream of a pool fails, and at which message or alarm. */
 
 import type { ComponentChildren } from "preact"
 import { useEffect, useState } from "preact/hooks"
 import {
   type CursorName,
   cursorPath,
+  isDelayed,
   isFailing,
-  isPostponed,
   linkIn,
   queryFor,
 } from "../../api/cursors"
@@ -18,7 +18,14 @@ import { Link } from "../../router"
 import { Pairs, Panel } from "../../ui/layout"
 import { ErrorText, Name } from "../../ui/text"
 import { Cursor } from "./cursor"
-import { backlogText, cursorText, type LinkProps, StreamAtCursor } from "./link"
+import {
+  alarmText,
+  backlogText,
+  cursorText,
+  type LinkProps,
+  obstacleText,
+  StreamAtCursor,
+} from "./link"
 import { MessagePreview } from "./message-preview"
 import { type OpenSeek, useSeekDialog } from "./seek"
 
@@ -26,7 +33,7 @@ import { type OpenSeek, useSeekDialog } from "./seek"
 const FAILURES_SHOWN = 5
 
 const stateText = (link: LinkedStream) =>
-  `${isPostponed(link) ? "is waiting" : "is stuck"} at ${cursorText(link)}`
+  `${isDelayed(link) ? "is delayed by its handler" : "is stuck"} at ${obstacleText(link)}`
 
 interface FailuresProps {
   bucket: string
@@ -35,16 +42,25 @@ interface FailuresProps {
   open: OpenSeek
 }
 
-export function Failures({ bucket, pool, open }: FailuresProps) {
+/** A rate limit delays many streams, which must not hide the few with a bad message. */
+export const Failures = (props: FailuresProps) => (
+  <>
+    <Stalled {...props} state="Failing" links={props.pool.streams.filter(isFailing)} />
+    <Stalled {...props} state="Delayed" links={props.pool.streams.filter(isDelayed)} />
+  </>
+)
+
+interface StalledProps extends FailuresProps {
+  state: "Failing" | "Delayed"
+  links: LinkedStream[]
+}
+
+function Stalled({ bucket, pool, open, state, links }: StalledProps) {
   const [shown, setShown] = useState(FAILURES_SHOWN)
-  // A rate limit postpones many streams, which must not hide the few with a bad message.
-  const failing = pool.streams
-    .filter(isFailing)
-    .sort((one, other) => Number(isPostponed(one)) - Number(isPostponed(other)))
-  if (failing.length === 0) return null
+  if (links.length === 0) return null
   return (
-    <Panel title="Failing streams">
-      {failing.slice(0, shown).map((link) => {
+    <Panel title={`${state} streams`}>
+      {links.slice(0, shown).map((link) => {
         const name = { subscription: pool.id, stream: { bucket, id: link.path } }
         return (
           <Failure key={link.path} name={name} link={link} pool={pool} open={open}>
@@ -52,9 +68,9 @@ export function Failures({ bucket, pool, open }: FailuresProps) {
           </Failure>
         )
       })}
-      {failing.length > shown && (
+      {links.length > shown && (
         <button type="button" onClick={() => setShown(shown + FAILURES_SHOWN)}>
-          Show more of the {failing.length} failing streams
+          Show more of the {links.length} {state.toLowerCase()} streams
         </button>
       )}
     </Panel>
@@ -74,7 +90,7 @@ export function CursorNotice({ name }: { name: CursorName }) {
   return (
     <section class="subscriber" aria-label="Subscription">
       <ErrorText error={error} />
-      {link && isFailing(link) ? (
+      {link && (isFailing(link) || isDelayed(link)) ? (
         <Failure name={name} link={link} pool={data} open={open}>
           The subscription {subscription} {stateText(link)}
         </Failure>
@@ -107,10 +123,11 @@ function Failure({ name, link, pool, open, children }: FailureProps) {
       "The worker has reported none."
     ),
     Worker: link.last_worker && <Name text={link.last_worker} />,
-    Message: (
+    Message: link.has_pending && (
       <FirstPending key={`${link.incarnation} ${link.acked_offset}`} name={name} link={link} />
     ),
-    Waiting: backlogText(link) + since,
+    Waiting: link.has_pending && backlogText(link) + since,
+    Alarm: !!link.alarm_at_ms && alarmText(link),
     [`Attempt ${link.attempt}`]: nextAttemptText(pool, [link]),
   }
   return (
@@ -120,8 +137,8 @@ function Failure({ name, link, pool, open, children }: FailureProps) {
       </p>
       <Pairs pairs={pairs} />
       <div class="row">
-        <button type="button" onClick={() => open("skip", name)}>
-          Skip this message…
+        <button type="button" onClick={() => open(link.has_pending ? "skip" : "clear", name)}>
+          {link.has_pending ? "Skip this message…" : "Clear this alarm…"}
         </button>
       </div>
     </div>

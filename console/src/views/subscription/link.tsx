@@ -3,7 +3,7 @@
 import { ackedOffset, type CursorName } from "../../api/cursors"
 import { streamPath } from "../../api/paths"
 import type { LinkedStream } from "../../api/types"
-import { bytes, count, number } from "../../format"
+import { bytes, count, dateTime, number } from "../../format"
 import { Link } from "../../router"
 import { Name } from "../../ui/text"
 
@@ -30,6 +30,13 @@ export function cursorText(link: LinkedStream): string {
     ? `byte ${number(ackedOffset(link))}`
     : `#${number(link.acked_record)}`
 }
+
+/** Without a pending message, a stream can only fail at its alarm. */
+export const obstacleText = (link: LinkedStream): string =>
+  link.has_pending ? cursorText(link) : "its alarm"
+
+export const alarmText = ({ alarm_at_ms }: LinkedStream): string =>
+  alarm_at_ms ? dateTime(alarm_at_ms) : "none"
 
 /** The server has no count while its storage is slow. */
 export function backlogText(link: LinkedStream): string {

@@ -1,26 +1,27 @@
-/** The dialogs that move a cursor. They outlast the row or the panel that has opened them. */
+/** The dialogs that change a cursor. They outlast the row or the panel that has opened them. */
 
 import { useState } from "preact/hooks"
-import { type CursorName, cursorPath, isFailing, isPostponed, STREAMS_MAX } from "../../api/cursors"
+import { type CursorName, cursorPath, isDelayed, isFailing, STREAMS_MAX } from "../../api/cursors"
 import { request } from "../../api/session"
-import type { Subscription } from "../../api/types"
+import type { LinkedStream, Subscription } from "../../api/types"
 import { count, number, parsePosition } from "../../format"
 import { type Fields, OpenDialog, type Question, TextField } from "../../ui/controls"
 import { Name } from "../../ui/text"
 import { amountBetween, pendingAmount } from "../stream/pending"
 import { Cursor } from "./cursor"
+import { alarmText } from "./link"
 import { MessagePreview } from "./message-preview"
 
 const SKIP = "Skip this message"
-const POSTPONED = "The handler has only asked for a delay, so this message is probably good."
+const DELAYED = "The handler has only asked for a delay, so this message is probably good."
 
-export type OpenSeek = (kind: "replay" | "skip", name: CursorName) => void
+export type OpenSeek = (kind: "replay" | "skip" | "clear", name: CursorName) => void
 
 /** Returns the open dialog, if there is one, and the function that opens one. */
 export function useSeekDialog() {
   const [opened, setOpened] = useState<Parameters<OpenSeek>>()
   const open: OpenSeek = (...wanted) => setOpened(wanted)
-  const Shown = opened?.[0] === "skip" ? Skip : Replay
+  const Shown = { replay: Replay, skip: Skip, clear: ClearAlarm }[opened?.[0] ?? "replay"]
   return [opened && <Shown name={opened[1]} onClose={() => setOpened(undefined)} />, open] as const
 }
 
@@ -41,20 +42,17 @@ const Skip = ({ name, onClose }: Props) => (
 )
 
 async function reviewSkip(name: CursorName): Promise<Question> {
-  const [cursor, others] = await Promise.all([Cursor.read(name), otherFailures(name)])
+  const [cursor, others] = await Promise.all([Cursor.read(name), otherFailures(name, "message")])
   const { link, extent, source } = cursor
   const message = await cursor.firstPending()
   if (!message) throw new Error("This stream has no pending message any more.")
   const at = extent.label(message.position)
-  const failure = link.last_error
-    ? ["Its last attempt failed with ", <Name text={link.last_error} />]
-    : "No worker has reported an error for it, so this message may be good."
   return {
     sentences: [
       `This skips 1 message, at ${at}. The workers never get it, but it stays in the stream.`,
       <MessagePreview message={message} source={source} />,
-      failure,
-      ...(isPostponed(link) ? [POSTPONED] : []),
+      lastFailure(link, "message"),
+      ...(isDelayed(link) ? [DELAYED] : []),
       others,
     ],
     confirm: SKIP,
@@ -62,14 +60,45 @@ async function reviewSkip(name: CursorName): Promise<Question> {
   }
 }
 
-async function otherFailures(name: CursorName): Promise<string> {
+const ClearAlarm = ({ name, onClose }: Props) => (
+  <OpenDialog
+    title={["Clear the alarm of ", <Name text={name.stream.id} />, "?"]}
+    confirm="Show the alarm"
+    isDangerous
+    reviewsAtOnce
+    review={() => reviewAlarm(name)}
+    onClose={onClose}
+  />
+)
+
+async function reviewAlarm(name: CursorName): Promise<Question> {
+  const [cursor, others] = await Promise.all([Cursor.read(name), otherFailures(name, "alarm")])
+  const { link } = cursor
+  if (!link.alarm_at_ms) throw new Error("This stream has no alarm any more.")
+  const effect = `This clears the alarm of ${alarmText(link)}. The workers never get it.`
+  return {
+    sentences: [effect, lastFailure(link, "alarm"), others],
+    confirm: "Clear this alarm",
+    action: () => cursor.clearAlarm(),
+  }
+}
+
+/** What a stream can fail at. */
+type Obstacle = "message" | "alarm"
+
+const lastFailure = ({ last_error }: LinkedStream, obstacle: Obstacle) =>
+  last_error
+    ? ["Its last attempt failed with ", <Name text={last_error} />]
+    : `No worker has reported an error for it, so this ${obstacle} may be good.`
+
+async function otherFailures(name: CursorName, obstacle: Obstacle): Promise<string> {
   const query = { active: "true", limit: STREAMS_MAX }
   const active: Subscription = await (await request(cursorPath(name), { query })).json()
   const others = active.streams.filter((it) => isFailing(it) && it.path !== name.stream.id).length
   if (others === 0)
     return active.has_more ? "Other streams may fail too." : "No other stream fails."
   const amount = (active.has_more ? "At least " : "") + count(others, "other stream")
-  const advice = "If they have one cause, such as an outage, this message is probably good."
+  const advice = `If they have one cause, such as an outage, this ${obstacle} is probably good.`
   return `${amount} ${others === 1 ? "fails" : "fail"} too. ${advice}`
 }
 

@@ -1,6 +1,6 @@
 /** One subscription, with the cursors of its streams, and in a pool their workers. */
 
-import { FAILING_ATTEMPT, isFailing, STREAMS_MAX } from "../../api/cursors"
+import { FAILING_ATTEMPT, isDelayed, isFailing, STREAMS_MAX } from "../../api/cursors"
 import { bucketLabel, subscriptionPath, subscriptionsPath } from "../../api/paths"
 import { type Paged, usePaged } from "../../api/polling"
 import { sendJson } from "../../api/session"
@@ -11,7 +11,7 @@ import { type Column, Pager, Pairs, Panel, Table, Top } from "../../ui/layout"
 import { ErrorText, Name } from "../../ui/text"
 import { markedText } from "../stream/content"
 import { Failures, nextAttemptText } from "./failure"
-import { backlogText, cursorText, StreamAtCursor } from "./link"
+import { alarmText, backlogText, cursorText, StreamAtCursor } from "./link"
 import { type OpenSeek, useSeekDialog } from "./seek"
 
 interface Props {
@@ -32,8 +32,11 @@ const LEASE_COLUMNS: Column<LinkedStream>[] = [
   {
     title: "Attempt",
     class: "num",
-    cell: ({ attempt }) =>
-      (attempt ?? 1) < FAILING_ATTEMPT ? attempt : <span class="error">{attempt}, failing</span>,
+    cell: (it) => {
+      if (isDelayed(it)) return `${it.attempt}, delayed`
+      const { attempt = 1 } = it
+      return attempt < FAILING_ATTEMPT ? attempt : <span class="error">{attempt}, failing</span>
+    },
   },
 ]
 
@@ -104,7 +107,7 @@ interface StreamsProps {
 
 function Streams({ bucket, page, details = [], open, empty }: StreamsProps) {
   if (!page.data) return null
-  const { id: subscription, streams } = page.data
+  const { id: subscription, streams, alarms } = page.data
   const nameOf = ({ path }: LinkedStream) => ({ subscription, stream: { bucket, id: path } })
   const replay = (link: LinkedStream) => (
     <button type="button" class="plain" onClick={() => open("replay", nameOf(link))}>
@@ -116,6 +119,7 @@ function Streams({ bucket, page, details = [], open, empty }: StreamsProps) {
     ...details,
     { title: "Cursor", class: "num", cell: cursorText },
     { title: "Pending", class: "num", cell: backlogText },
+    ...(alarms ? [{ title: "Alarm", cell: alarmText }] : []),
     { title: "", cell: (it) => it.incarnation && replay(it) },
   ]
   return (
@@ -129,6 +133,12 @@ function Streams({ bucket, page, details = [], open, empty }: StreamsProps) {
 /** Nothing for a subscription that is not a pool. */
 export const leasedText = ({ type, leased_streams }: SubscriptionEntry): string | false =>
   type === "pool" && (leased_streams ? count(leased_streams, "stream") : "nothing")
+
+/** Nothing for a subscription without alarms. */
+export function alarmsText({ alarms, alarm_late_ms }: SubscriptionEntry): string | false {
+  const late = alarm_late_ms ? `; the oldest is ${duration(alarm_late_ms)} late` : ""
+  return !!alarms && count(alarms, "alarm") + late
+}
 
 export function pendingText({ pending_streams, pending_since }: SubscriptionEntry): string {
   const since = pending_since ? ` since ${dateTime(Date.parse(pending_since))}` : ""
@@ -174,6 +184,7 @@ function Progress({
     State: status,
     Pending: pendingText(subscription),
     Leased: leasedText(subscription),
+    Alarms: alarmsText(subscription),
     "Last error": last_error && <span class="error">{text(last_error)}</span>,
     Response: last_response && <pre>{markedText(last_response)}</pre>,
     "Next attempt": nextAttempt,

@@ -143,6 +143,7 @@ pub(crate) fn restore(args: &RestoreArgs, screen: Screen) -> Outcome {
         ("webhooks", activity.webhooks.len().into()),
         ("pull_wakes", activity.pull_wakes.into()),
         ("pools", activity.pools.into()),
+        ("alarms", activity.alarms.into()),
         ("retention_rules", activity.retention_rules.into()),
         ("expiries", activity.expiries.into()),
         ("expired", activity.expired.into()),

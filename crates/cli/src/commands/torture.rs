@@ -353,6 +353,7 @@ fn report(world: &World, seed: u64, seconds: u64) -> Vec<Field> {
         ("leases", count("leases")),
         ("leased_writes", count("leased writes")),
         ("fenced_writes", count("fenced writes")),
+        ("alarms", count("alarms")),
     ]
 }
 

@@ -4,7 +4,7 @@
 //! Each folder of `tests/golden` is what `kill -9` has left of a data directory, and `index.json`:
 //! the length of each file (zeros at the ends are not kept), and requests with what the server that
 //! wrote it answered to them. `v1` to `v9` are named for the version of the manifest, `9068ca9` for
-//! the commit since which every directory keeps working.
+//! the commit since which every directory keeps working, and `v9-alarms` for its newest feature.
 //!
 //! ```text
 //! GOLDEN=v10 cargo test -p headwater --test it golden::each    # writes a folder, if there is none
@@ -80,7 +80,7 @@ fn each_golden_directory_opens_with_all_its_content() {
             opened += 1;
         }
     });
-    assert!(opened >= 9, "{opened} golden directories");
+    assert!(opened >= 10, "{opened} golden directories");
 }
 
 fn opens(name: &str) {
@@ -421,14 +421,15 @@ fn fill(wire: &mut Wire, bucket: &str, count: u32) {
     let copy = [("Stream-Start-Offset", "7"), ("Stream-Imported", "true"), ("Stream-Copy-Of", "a")];
     made("PUT", &at("copy"), &copy, "the rest");
 
-    // A pool with a running lease and an ended one.
+    // A pool with a running lease, an ended one, and an alarm in the year 2120.
     let pool = format!("{subscription}-pool");
     made("PUT", &pool, &[JSON], r#"{"type":"pool","pattern":"inbox.*","lease_ttl_ms":600000}"#);
     for name in ["inbox.leased", "inbox.skipped"] {
         made("PUT", &at(name), &[JSON], "1");
     }
     made("POST", &format!("{pool}/claim"), &[JSON], r#"{"worker":"golden","limit":2}"#);
-    let skip = r#"{"cursors":[{"stream":"inbox.skipped","offset":"now"}]}"#;
+    let skip =
+        r#"{"cursors":[{"stream":"inbox.skipped","offset":"now","alarm_at_ms":4733510400000}]}"#;
     made("POST", &format!("{pool}/seek"), &[JSON], skip);
 
     // Limits, and the usage of a bucket whose streams are not read again.

@@ -129,7 +129,7 @@ fn a_pool_gives_each_claim_one_stream_and_shows_holders_and_failing_streams() {
     assert!(held["leased_since"].is_string() && held["attempt"] == 1, "{held}");
     assert!(failing["holder"].is_null() && failing["attempt"] == 3, "{failing}");
     let listed = server.run(&["subscription", "ls", "demo"]).ok();
-    assert!(listed.starts_with("agents\tpool\tfailed\t2\t") && listed.ends_with("\t1\n"));
+    assert!(listed.starts_with("agents\tpool\tfailed\t2\t") && listed.ends_with("\t1\t0\n"));
     assert!(listed.contains("\"inbox.b\" has failed 2 times"), "{listed}");
     pool.run("retry", &[]).ok();
     claim("fourth");

@@ -131,12 +131,15 @@ impl AuditRecord {
         }
     }
 
-    /// Adds where each cursor of a seek was and where it goes, in the order of the streams.
+    /// Adds where each cursor of a seek was, where it goes, and any alarms, in the order of the
+    /// streams.
     fn add_cursor_moves(&mut self, subscription: &Subscription, positions: &[Position]) {
         let named = || positions.iter().take(STREAMS_MAX);
         let from = named().map(|position| subscription.acked_offset(position).to_string());
         self.add("from_offsets", from.collect::<Value>());
         self.add("to_offsets", named().map(|it| it.offset.to_string()).collect::<Value>());
+        let alarms: Vec<_> = named().map(|position| position.alarm.member()).collect();
+        self.add("alarms_at_ms", alarms.iter().any(Option::is_some).then_some(alarms));
     }
 
     fn add_subscription(&mut self, config: &SubscriptionConfig) {

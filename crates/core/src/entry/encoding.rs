@@ -68,9 +68,10 @@ const NO_OP: u8 = 37;
 const PLACEMENT_SET: u8 = 38;
 const LEASES_BEGUN: u8 = 39;
 const LEASES_ENDED: u8 = 40;
+const ALARMS_SET: u8 = 41;
 
 /// The newest kind of entry.
-pub const KIND_MAX: u8 = LEASES_ENDED;
+pub const KIND_MAX: u8 = ALARMS_SET;
 
 impl Entry {
     /// Encodes the entry.
@@ -226,8 +227,7 @@ impl Entry {
             kind @ (SUBSCRIPTION_CREATED..=ANNOUNCED
             | PROGRESSED
             | SUBSCRIPTION_UPDATED
-            | LEASES_BEGUN
-            | LEASES_ENDED) => subscription::take_entry(&mut d, kind)?,
+            | LEASES_BEGUN..=ALARMS_SET) => subscription::take_entry(&mut d, kind)?,
             PROPERTIES_SET => {
                 Self::PropertiesSet { id: take_id(&mut d)?, properties: take_properties(&mut d)? }
             }

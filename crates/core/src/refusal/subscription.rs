@@ -66,6 +66,10 @@ pub enum SubscriptionRefusal {
         /// The maximum.
         limit: usize,
     },
+    /// A subscription of another type than `pool` was sent `alarm_at_ms`.
+    AlarmWithoutPool,
+    /// The first alarm has to wait, because a node of the cluster runs a version without alarms.
+    OlderNode,
     /// Too many signing keys are still published.
     KeyLimit {
         /// The maximum.
@@ -81,9 +85,10 @@ impl SubscriptionRefusal {
             Self::Differs => (409, "SUBSCRIPTION_ALREADY_EXISTS", "The subscription exists"),
             Self::UrlRejected(_) => (400, "WEBHOOK_URL_REJECTED", "The URL is not allowed"),
             Self::Paused => (409, "SUBSCRIPTION_PAUSED", "The subscription is paused"),
-            Self::OwnWakeStream | Self::NotPullWake | Self::Immutable(_) => {
-                (400, code::INVALID_REQUEST, "Invalid request")
-            }
+            Self::OwnWakeStream
+            | Self::NotPullWake
+            | Self::Immutable(_)
+            | Self::AlarmWithoutPool => (400, code::INVALID_REQUEST, "Invalid request"),
             Self::TokenInvalid => (401, "TOKEN_INVALID", "The token is invalid"),
             Self::TokenExpired => (401, "TOKEN_EXPIRED", "The token has expired"),
             Self::Fenced => (409, "FENCED", "The wake has ended"),
@@ -94,6 +99,7 @@ impl SubscriptionRefusal {
             Self::Limit(_) => (409, "SUBSCRIPTION_LIMIT", "Too many subscriptions"),
             Self::LinkLimit { .. } => (409, "SUBSCRIPTION_LINK_LIMIT", "Too many linked streams"),
             Self::LeaseLimit { .. } => (429, "LEASE_LIMIT", "The pool has too many leases"),
+            Self::OlderNode => (409, "UPGRADE_INCOMPLETE", "An older node is running"),
             Self::KeyLimit { .. } => (409, "WEBHOOK_KEY_LIMIT", "Too many signing keys"),
         }
     }
@@ -176,6 +182,14 @@ impl fmt::Display for SubscriptionRefusal {
             Self::LeaseLimit { limit } => {
                 write!(f, "A pool has at most {limit} leases. Claim again when some have ended.")
             }
+            Self::AlarmWithoutPool => {
+                f.write_str("Only a pool has alarms, so this subscription takes no alarm_at_ms.")
+            }
+            Self::OlderNode => f.write_str(
+                "The first alarm raises the stored format, and a node of this cluster still runs a \
+                 version before 0.14.0, which cannot read that. Nothing was changed. Finish the \
+                 upgrade first: headwater cluster status lists the nodes.",
+            ),
             Self::KeyLimit { limit } => {
                 write!(f, "{limit} signing keys are still published. Try again in 10 minutes.")
             }

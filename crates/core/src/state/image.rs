@@ -32,7 +32,10 @@ use crate::values::{RuleState, TimeMark};
 pub const VERSION: u8 = 6;
 
 /// The newest version that can be read.
-pub const VERSION_MAX: u8 = VERSION_WITH_POOLS;
+pub const VERSION_MAX: u8 = VERSION_WITH_ALARMS;
+
+/// The version for a shard with an alarm. The alarms of each pool follow its leases.
+const VERSION_WITH_ALARMS: u8 = 9;
 
 /// The version for a shard with a pool. It ends with an optional placement.
 const VERSION_WITH_POOLS: u8 = 8;
@@ -109,6 +112,7 @@ impl State {
         let mut e = Encoder::default();
         let placement = self.stored_placement();
         let version = match placement {
+            _ if self.has_alarm() => VERSION_WITH_ALARMS,
             _ if self.has_pool() => VERSION_WITH_POOLS,
             Some(_) => VERSION_WITH_PLACEMENT,
             None => VERSION,
@@ -116,7 +120,9 @@ impl State {
         e.byte(version).byte(self.shard.0).number(self.next_stream);
         e.list(self.buckets.iter(), |e, (id, bucket)| {
             e.text(id.as_str()).number(bucket.created_at.0);
-            e.list(bucket.subscriptions.iter(), |e, (id, it)| put_subscription(e, id, it));
+            e.list(bucket.subscriptions.iter(), |e, (id, it)| {
+                put_subscription(e, id, it, version >= VERSION_WITH_ALARMS);
+            });
             put_rule(e, bucket.default_rule);
             put_limits(e, &bucket.limits());
             put_usage(e, bucket.usage);
@@ -133,7 +139,7 @@ impl State {
         let before_keys = std::mem::take(&mut e);
         e.list(self.clock_steps.iter(), put_clock_step);
         e.list(self.webhook_keys.iter(), put_webhook_key);
-        if version == VERSION_WITH_POOLS {
+        if version >= VERSION_WITH_POOLS {
             e.flag(placement.is_some());
         }
         if let Some(placement) = placement {
@@ -186,7 +192,7 @@ impl State {
             self.webhook_keys = d.collect("webhook keys", take_webhook_key)?;
         }
         if version == VERSION_WITH_PLACEMENT
-            || (version == VERSION_WITH_POOLS && d.flag("placement")?)
+            || (version >= VERSION_WITH_POOLS && d.flag("placement")?)
         {
             self.placement = Some(take_placement(d)?);
         }
@@ -206,7 +212,8 @@ fn take_bucket_state(d: &mut Decoder<'_>, version: u8) -> Result<Bucket, Damaged
     let mut bucket = Bucket { created_at: take_time(d)?, ..Bucket::default() };
     if version > VERSION_WITHOUT_SUBSCRIPTIONS {
         bucket.subscriptions = d.collect("subscriptions", |d| {
-            take_subscription(d, version == VERSION_WITH_SHORT_PROGRESS)
+            let has_short_progress = version == VERSION_WITH_SHORT_PROGRESS;
+            take_subscription(d, has_short_progress, version >= VERSION_WITH_ALARMS)
         })?;
         bucket.default_rule = take_rule(d)?;
     }

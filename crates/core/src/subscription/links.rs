@@ -132,6 +132,7 @@ impl Subscription {
             progress: Progress::default(),
             announced: Vec::new(),
             leases: Leases::default(),
+            alarms: BTreeMap::new(),
         }
     }
 

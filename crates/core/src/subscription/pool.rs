@@ -4,6 +4,7 @@
 
 use std::sync::Arc;
 
+use super::alarm::ChangedAlarms;
 use super::progress::{STALLS_DELAYED, delay_ms};
 use super::{Ack, Fence, Position};
 use crate::entry::SubscriptionChange as Change;
@@ -55,6 +56,12 @@ impl State {
 }
 
 impl StreamLease {
+    /// Whether `cursor` differs from the cursor at the claim. An alarm stores a missing cursor as
+    /// offset 0, which is no move.
+    pub fn has_moved_to(&self, cursor: Option<Offset>) -> bool {
+        cursor.unwrap_or_default() != self.acked.unwrap_or_default()
+    }
+
     /// How the requests of its worker name it.
     pub fn fence(&self) -> Fence {
         Fence { wake_id: self.id.to_string(), generation: self.generation }
@@ -110,20 +117,25 @@ impl Subscription {
         let ended = acks.iter().filter(|ack| ack.done).map(|ack| ack.fence.generation);
         let mut ended: Vec<_> = ended.collect();
         ended.sort_unstable();
-        let begun = offer.map(|offer| self.new_leases(offer, &cursors, &ended, now)).transpose()?;
+        let alarms = self.alarms_of_acks(acks);
+        let begun = offer
+            .map(|offer| self.new_leases(offer, &cursors, &alarms, &ended, now))
+            .transpose()?;
         Ok(vec![
             Change::CursorsSet(cursors),
+            Change::AlarmsSet(alarms.into_iter().collect()),
             Change::LeasesEnded(ended),
             Change::LeasesBegun(begun.unwrap_or_default()),
         ])
     }
 
     /// The leases of the offered streams that are pending and whose names are free, once `cursors`
-    /// are set and the generations in `ended` have ended. Both lists are sorted.
+    /// and `alarms` are set and the generations in `ended` have ended. Both lists are sorted.
     fn new_leases(
         &self,
         Offer { worker, streams }: &Offer,
         cursors: &[(StreamId, Offset)],
+        alarms: &ChangedAlarms,
         ended: &[u64],
         now: Now,
     ) -> Result<Vec<StreamLease>, SubscriptionRefusal> {
@@ -144,7 +156,8 @@ impl Subscription {
             let moved = cursors.binary_search_by_key(&tail.stream, |(stream, _)| *stream);
             let mut link = self.link_at(tail)?;
             link.acked = moved.map_or(link.acked, |at| Some(cursors[at].1));
-            link.has_pending().then_some((*id, tail.clone(), link.acked))
+            let is_pending = link.has_pending() || self.is_due_after(alarms, tail.stream, now.wall);
+            is_pending.then_some((*id, tail.clone(), link.acked))
         });
         let leases = pending.take(room).zip(self.progress.generation + 1..).map(
             |((id, tail, acked), generation)| StreamLease {

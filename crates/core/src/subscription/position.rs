@@ -1,6 +1,6 @@
 //! The offsets to which clients move cursors, and `POST …/seek` (`protocol.md` §25.8).
 
-use super::{Link, LinkType, Quota};
+use super::{AlarmChange, Link, LinkType, Quota};
 use crate::entry::SubscriptionChange as Change;
 use crate::ids::{Offset, StreamName};
 use crate::position::ReadStart;
@@ -16,6 +16,8 @@ pub struct SeekCursor {
     pub to: ReadStart,
     /// `expected_offset`.
     pub expected: Option<Offset>,
+    /// `alarm_at_ms`.
+    pub alarm: AlarmChange,
 }
 
 /// An offset in an ack or a seek, with the facts about it.
@@ -33,13 +35,15 @@ pub struct Position {
     pub retained: Offset,
     /// The `acked_offset` that a seek requires.
     pub expected: Option<Offset>,
+    /// What the client asks for the alarm of that stream.
+    pub alarm: AlarmChange,
 }
 
 impl Position {
-    /// A message boundary in a stream that is not trimmed, without a condition.
+    /// A message boundary in a stream that is not trimmed, without a condition or an alarm.
     pub fn new(name: StreamName, offset: Offset, tail: Option<Tail>) -> Self {
-        let (is_inside_message, retained, expected) = Default::default();
-        Self { name, offset, tail, is_inside_message, retained, expected }
+        let (is_inside_message, retained, expected, alarm) = Default::default();
+        Self { name, offset, tail, is_inside_message, retained, expected, alarm }
     }
 
     pub(super) fn refusal(&self, why: &'static str) -> Refusal {
@@ -67,12 +71,17 @@ impl Subscription {
         Ok(link)
     }
 
-    /// Sets all cursors, or none. The wakes of their streams end, so that no ack can undo this.
+    /// Sets all cursors and alarms, or none. The wakes of their streams end, so that no ack can
+    /// undo this.
     pub(super) fn seek(
         &self,
         positions: &[Position],
         quota: Quota,
     ) -> Result<Vec<Change>, Refusal> {
+        let is_pool = self.definition.config.is_pool();
+        if !is_pool && positions.iter().any(|position| position.alarm != AlarmChange::Keep) {
+            return Err(SubscriptionRefusal::AlarmWithoutPool.into());
+        }
         let (mut cursors, mut new_links) = (Vec::new(), 0);
         for position in positions {
             let (link, acked) = (self.link_for(position)?, self.acked_offset(position));
@@ -84,8 +93,8 @@ impl Subscription {
             new_links += usize::from(link.kind == LinkType::Glob && link.acked.is_none());
         }
         quota.check_links(new_links)?;
-        let is_pool = self.definition.config.is_pool();
         let end = if is_pool { self.end_leases_at(positions) } else { self.reset() };
-        Ok(vec![Change::CursorsSet(cursors), end])
+        let alarms = self.alarms_of_seek(positions).into_iter().collect();
+        Ok(vec![Change::CursorsSet(cursors), Change::AlarmsSet(alarms), end])
     }
 }

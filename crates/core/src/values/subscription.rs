@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use super::lease::{Leases, Tail, WakeId};
 use crate::glob::Glob;
-use crate::ids::{NodeTime, Offset, StreamId, StreamName};
+use crate::ids::{NodeTime, Offset, StreamId, StreamName, WallTime};
 use crate::webhook_url::WebhookUrl;
 
 /// A durable set of cursors. It wakes a worker when a linked stream has grown past its cursor.
@@ -27,6 +27,8 @@ pub struct Subscription {
     pub announced: Vec<Tail>,
     /// The wakes of a pool. Of `progress`, it uses only the generation and the pause.
     pub leases: Leases,
+    /// The alarms of a pool. Each of their streams has a cursor.
+    pub alarms: BTreeMap<StreamId, WallTime>,
 }
 
 /// The parts of a subscription that no wake changes.

@@ -1,6 +1,7 @@
 //! Parses the JSON bodies of requests on subscriptions (`protocol.md` §25). Unknown members are
 //! ignored except by `PATCH`, and `null` counts as missing.
 
+mod alarm;
 mod creation;
 mod pool;
 mod seek;
@@ -210,6 +211,9 @@ impl<'a> SubscriptionBody<'a> {
     }
 
     fn acks_of_release(&self) -> Result<Vec<(&str, &str)>, Invalid> {
+        if self.names_alarm() {
+            return Err(invalid("a release takes no alarm_at_ms: set it with the ack of a pool"));
+        }
         let mut acks = if self.has("acks") { self.acks()? } else { Vec::new() };
         acks.retain(|(_, offset)| !matches!(*offset, "" | "-1"));
         Ok(acks)
@@ -222,8 +226,11 @@ impl<'a> SubscriptionBody<'a> {
         })
     }
 
-    /// The body of a callback or an ack.
+    /// The body of a callback or an ack, except in a pool.
     pub fn ack(&self) -> Result<Ack, Refusal> {
+        if self.names_alarm() {
+            return Err(SubscriptionRefusal::AlarmWithoutPool.into());
+        }
         self.ack_of(self.fence()?)
     }
 

@@ -263,6 +263,7 @@ fn subscription_entries() -> impl Iterator<Item = (&'static str, Entry)> {
     let other = Tail { name: other, stream: id(2), offset: Offset(5) };
     let leases =
         vec![lease.clone(), StreamLease { generation: 301, tail: other, acked: None, ..lease }];
+    let alarms = vec![(id(1), Some(WallTime(1_700_000_060_000))), (id(2), None)];
     let changes = [
         ("subscription-created", Change::Created(definition(webhook))),
         ("subscription-updated", Change::Updated(definition(webhook))),
@@ -278,6 +279,7 @@ fn subscription_entries() -> impl Iterator<Item = (&'static str, Entry)> {
         ("subscription-created-pool", Change::Created(definition(pool))),
         ("leases-begun", Change::LeasesBegun(leases)),
         ("leases-ended", Change::LeasesEnded(vec![7, 301])),
+        ("alarms-set", Change::AlarmsSet(alarms)),
     ];
     let name = SubscriptionName::new(bucket(), "mail").unwrap();
     changes
@@ -322,15 +324,17 @@ fn with_hidden() -> State {
     state
 }
 
-/// The shard of the placement, with a pool in one of its buckets.
-fn with_pool_and_placement() -> State {
+/// The shard of the placement, with the entries of these kinds for a pool in one of its buckets.
+fn with_placement_and(kinds: &[&str]) -> State {
     let mut buckets = (0..1_000).map(|no| BucketId::parse(&format!("demo-{no}")).unwrap());
     let bucket = buckets.find(|bucket| bucket.shard() == KeyId::shard()).unwrap();
     let mut state = after("placement");
     state.apply(&Entry::BucketCreated { bucket: bucket.clone(), at: NodeTime(300) });
-    let created = subscription_entries().find(|(kind, _)| *kind == "subscription-created-pool");
-    let Some((_, Entry::Subscription(_, change))) = created else { unreachable!() };
-    state.apply(&Entry::Subscription(SubscriptionName::new(bucket, "mail").unwrap(), change));
+    let pool = SubscriptionName::new(bucket, "mail").unwrap();
+    for (_, entry) in subscription_entries().filter(|(kind, _)| kinds.contains(kind)) {
+        let Entry::Subscription(_, change) = entry else { unreachable!() };
+        state.apply(&Entry::Subscription(pool.clone(), change));
+    }
     state
 }
 
@@ -376,7 +380,9 @@ fn entries_and_images_match_the_golden_bytes_and_round_trip() {
         ("-copy-start", after("created-copy")),
         ("-placement", after("key-created placement")),
         ("-pool", after(leased)),
-        ("-pool-placement", with_pool_and_placement()),
+        ("-pool-placement", with_placement_and(&["subscription-created-pool"])),
+        ("-alarm", after(&format!("{leased} alarms-set"))),
+        ("-alarm-placement", with_placement_and(&["subscription-created-pool", "alarms-set"])),
     ];
     let images = states.each_ref().map(|(part, state)| (part, state.image()));
     let images = images.map(|(part, image)| (format!("image-{}{part}", image[0]), image));

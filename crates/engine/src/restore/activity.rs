@@ -26,6 +26,8 @@ pub struct Activity {
     pub pull_wakes: u64,
     /// The number of pools that are not paused.
     pub pools: u64,
+    /// The number of alarms in those pools.
+    pub alarms: u64,
     /// The number of paused subscriptions.
     pub paused_subscriptions: u64,
     /// The number of streams with a retention rule.
@@ -37,8 +39,8 @@ pub struct Activity {
 }
 
 impl Activity {
-    /// That of an open directory. Only a server's settings say which streams are scope streams, so
-    /// none is counted.
+    /// The activity of an open directory. Only a server's settings say which streams are scope
+    /// streams, so none is counted.
     pub fn of(engine: &Engine) -> Self {
         let (mut activity, now) = (Self::default(), engine.now());
         for shard in ShardNo::all() {
@@ -47,7 +49,7 @@ impl Activity {
         activity
     }
 
-    /// That of a directory for a server with these templates of scope streams.
+    /// The activity of a directory for a server with these templates of scope streams.
     pub fn of_stored(shards: &StoredShards, now: Now, templates: &[ScopeStreamTemplate]) -> Self {
         let mut activity = Self::default();
         for shard in ShardNo::all() {
@@ -73,6 +75,7 @@ impl Activity {
             (self.webhooks.len() as u64, "subscription", &webhooks),
             (self.pull_wakes, "subscription", "appends pull-wake events, and gives out work"),
             (self.pools, "pool", "gives out work"),
+            (self.alarms, "alarm", "rings alarms, even if they have rung or were cleared since"),
             (self.paused_subscriptions, "subscription", "keeps paused subscriptions"),
             (self.retention_rules, "stream", "discards messages by retention rules"),
             (self.expiries, "stream", "deletes streams that have expired, or when they do"),
@@ -99,7 +102,10 @@ impl Activity {
                 _ if subscription.progress.is_paused => self.paused_subscriptions += 1,
                 Destination::Webhook(url) => self.webhooks.push(url.authority().to_owned()),
                 Destination::WakeStream(_) => self.pull_wakes += 1,
-                Destination::Pool => self.pools += 1,
+                Destination::Pool => {
+                    self.pools += 1;
+                    self.alarms += subscription.alarms.len() as u64;
+                }
             }
         }
     }

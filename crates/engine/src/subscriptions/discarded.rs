@@ -1,9 +1,11 @@
-//! Counts the pending messages that are discarded, by a trim or with their stream.
+//! Counts the pending messages that are discarded, by a trim or with their stream, and the alarms
+//! that an expiry takes.
 
 use std::collections::HashMap;
 
 use headwater_core::change::StreamChange;
-use headwater_core::ids::{NodeTime, Offset, StreamId};
+use headwater_core::ids::{NodeTime, Offset, StreamId, WallTime};
+use headwater_core::lifetime::rfc3339;
 use headwater_core::state::Stream;
 use headwater_core::values::{Properties, Tail};
 
@@ -19,16 +21,23 @@ pub(super) struct CursorKey {
     pub(super) stream: StreamId,
 }
 
+/// What a subscription had of a stream that has ended.
+pub(super) struct EndedCursor {
+    /// The messages before this offset were acknowledged, or counted as discarded.
+    pub(super) from: Offset,
+    pub(super) alarm: Option<WallTime>,
+}
+
 /// The cursors of streams that the tracker has found to be gone. The change that says how many
 /// messages they had comes only after its commit.
 #[derive(Default)]
 pub(super) struct EndedCursors {
-    cursors: HashMap<CursorKey, Offset>,
+    cursors: HashMap<CursorKey, EndedCursor>,
     expiry: Timers<CursorKey, NodeTime>,
 }
 
 impl EndedCursors {
-    pub(super) fn keep(&mut self, key: CursorKey, cursor: Offset, now: NodeTime) {
+    pub(super) fn keep(&mut self, key: CursorKey, cursor: EndedCursor, now: NodeTime) {
         while let Some(old) = self.expiry.pop(now) {
             self.cursors.remove(&old);
         }
@@ -36,7 +45,7 @@ impl EndedCursors {
         self.expiry.set(key, now.plus(KEPT_MS));
     }
 
-    fn take(&mut self, key: CursorKey) -> Option<Offset> {
+    fn take(&mut self, key: CursorKey) -> Option<EndedCursor> {
         self.expiry.cancel(key);
         self.cursors.remove(&key)
     }
@@ -49,8 +58,16 @@ impl Tracker {
         no: SubscriptionNo,
         change: &StreamChange,
     ) -> Option<()> {
-        let StreamChange { id, name, lost, .. } = change;
-        let from = self.ended_cursors.take(CursorKey { no, stream: *id }).unwrap_or(lost.start);
+        let StreamChange { id, name, lost, expires, .. } = change;
+        let ended = self.ended_cursors.take(CursorKey { no, stream: *id });
+        let EndedCursor { from, alarm } =
+            ended.unwrap_or(EndedCursor { from: lost.start, alarm: None });
+        if let Some(at) = alarm.filter(|_| *expires) {
+            let (subscription, stream) = (self.tracked.get(&no)?.name.to_string(), name.key());
+            let alarm = rfc3339(at);
+            tracing::warn!(subscription, stream, alarm, "a stream has expired with its alarm");
+            self.counts.expired_alarms += 1;
+        }
         let tail = Tail { name: name.clone(), stream: *id, offset: lost.end };
         self.shards
             .with_subscription(&self.tracked.get(&no)?.name, |it| it.link_at(&tail))

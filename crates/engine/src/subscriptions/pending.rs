@@ -9,8 +9,7 @@ use headwater_core::ids::{Lsn, NodeTime, Offset, StreamId};
 use headwater_core::subscription::{Backlog, Link, LinkType, Verb};
 use headwater_core::values::Tail;
 
-use super::discarded::CursorKey;
-use super::discarded::first_counted;
+use super::discarded::{CursorKey, EndedCursor, first_counted};
 use super::expiries::Expiries;
 use super::pool_queue::Place;
 use super::{SubscriptionNo, Tracked, Tracker};
@@ -47,6 +46,8 @@ pub(super) struct Pending {
 struct PendingStream {
     /// Whether its link is not stored yet.
     is_new_link: bool,
+    /// False if only its alarm is due.
+    has_messages: bool,
     /// The messages before this offset are acknowledged, or were counted as discarded.
     from: Offset,
     /// When the stream has become pending, or in a pool has last reached the tail of a wake.
@@ -253,7 +254,7 @@ impl Tracker {
     fn note_change(&mut self, no: SubscriptionNo, change: &StreamChange) -> Option<()> {
         let StreamChange { id, ends, trims, .. } = *change;
         let before = self.tracked.get(&no)?.pending.streams.get(&id).copied();
-        if ends || trims || before.is_none() {
+        if ends || trims || before.is_none_or(|stream| !stream.has_messages) {
             self.check(no, id);
         }
         if ends {
@@ -272,7 +273,8 @@ impl Tracker {
         Some(())
     }
 
-    /// Compares the tail of a stream with its cursor, and updates the pending streams.
+    /// Compares the tail of a stream with its cursor and its alarm with the clock, and updates the
+    /// pending streams.
     pub(super) fn check(&mut self, no: SubscriptionNo, id: StreamId) {
         let Some(tracked) = self.tracked.get(&no) else { return };
         let stream = self.shards.with_stream(id, |it| {
@@ -281,6 +283,7 @@ impl Tracker {
         });
         let Some((tail, trimmed, written)) = stream.flatten() else {
             self.forget_suspect(no, id, None);
+            self.note_alarm(no, id, None);
             self.remove_ended(no, id);
             return;
         };
@@ -290,11 +293,18 @@ impl Tracker {
             link.has_pending()
                 && !(is_pull_wake && self.wake_streams.has_only_secondary(&tail, cursor))
         };
-        let link = self.shards.with_subscription(&tracked.name, |found| found.link_at(&tail));
-        let link = link.unwrap_or_default().filter(causes_wake);
+        let found = self.shards.with_subscription(&tracked.name, |found| {
+            Some((found.link_at(&tail)?, found.alarm_of(id)))
+        });
+        let (link, alarm) = found.unwrap_or_default().unzip();
+        let has_messages = link.as_ref().is_some_and(causes_wake);
+        let is_alarm_due = self.note_alarm(no, id, alarm.flatten());
+        let link = link.filter(|_| has_messages || is_alarm_due);
         self.forget_suspect(no, id, link.as_ref().map(|link| link.acked.unwrap_or_default()));
         match link {
-            Some(link) => self.add_pending(no, &link, trimmed, written),
+            Some(link) if has_messages => self.add_pending(no, &link, trimmed, written),
+            // By its last write or the time of its alarm, the stream would jump the queue.
+            Some(link) => self.add_pending(no, &link, trimmed, self.last_place(id)),
             None => self.remove_pending(no, id),
         };
     }
@@ -319,7 +329,7 @@ impl Tracker {
         no: SubscriptionNo,
         link: &Link,
         trimmed: Range<Offset>,
-        written: Place,
+        place: Place,
     ) -> Option<()> {
         let Tracked { name, definition, pending, skipped, .. } = self.tracked.get_mut(&no)?;
         let (id, links) = (link.stream?, &mut self.buckets.get_mut(name.bucket())?.links);
@@ -338,8 +348,9 @@ impl Tracker {
         *links = *links + usize::from(is_new_link) - usize::from(was_new_link);
         self.usage.other_memory.change_new_links(was_new_link.into(), is_new_link.into());
         let (cursor, retained) = (link.acked.unwrap_or(trimmed.start), trimmed.end);
-        let since = pending.streams.get(&id).map_or(written.since, |stream| stream.since);
-        let stream = PendingStream { is_new_link, from: cursor.max(retained), since };
+        let since = pending.streams.get(&id).map_or(place.since, |stream| stream.since);
+        let has_messages = link.has_pending();
+        let stream = PendingStream { is_new_link, has_messages, from: cursor.max(retained), since };
         let before = pending.streams.insert(id, stream);
         let is_pull_wake = definition.config.wake_stream().is_some();
         let is_pool = definition.config.is_pool();
@@ -355,16 +366,17 @@ impl Tracker {
             self.counts.trimmed_bytes += bytes;
         }
         if is_pool {
-            return if before.is_none() {
-                self.queue_new(no, &link.name, written)
-            } else {
-                Some(())
-            };
+            let Some(before) = before else { return self.queue_new(no, &link.name, place) };
+            if has_messages && !before.has_messages {
+                // The delay after a failed alarm must not hold a message back.
+                self.pool(no)?.queue.end_delay(id);
+            }
+            return Some(());
         }
         if pending.since.is_none() {
             self.timers.set(no, NodeTime(0));
         }
-        pending.since = pending.since.into_iter().chain([written.since]).min();
+        pending.since = pending.since.into_iter().chain([place.since]).min();
         Some(())
     }
 
@@ -384,15 +396,18 @@ impl Tracker {
         Some(())
     }
 
-    /// Removes the cursor of a stream that has ended, and the stream from the pending ones.
+    /// Removes the cursor and the alarm of a stream that has ended, and the stream from the pending
+    /// ones.
     fn remove_ended(&mut self, no: SubscriptionNo, id: StreamId) -> Option<()> {
         let tracked = self.tracked.get_mut(&no)?;
-        let cursor =
-            self.shards.with_subscription(&tracked.name, |it| it.cursors.get(&id).copied());
-        let cursor = cursor.unwrap_or_default();
+        let stored = self
+            .shards
+            .with_subscription(&tracked.name, |it| (it.cursors.get(&id).copied(), it.alarm_of(id)));
+        let (cursor, alarm) = stored.unwrap_or_default();
         tracked.stale_cursors.extend(cursor.map(|_| id));
         if let Some(from) = cursor.max(tracked.pending.streams.get(&id).map(|it| it.from)) {
-            self.ended_cursors.keep(CursorKey { no, stream: id }, from, self.clock.now().node);
+            let (key, now) = (CursorKey { no, stream: id }, self.clock.now().node);
+            self.ended_cursors.keep(key, EndedCursor { from, alarm }, now);
         }
         self.remove_pending(no, id);
         self.remove_stale_cursors(no)
@@ -416,7 +431,8 @@ impl Tracker {
         }
     }
 
-    /// Updates the pending streams after the cursors of `streams` have moved.
+    /// Updates the pending streams after progress in `streams`: their cursors have moved, or their
+    /// due alarms were handled.
     pub(super) fn acknowledged(&mut self, no: SubscriptionNo, streams: &[StreamId]) {
         for id in streams {
             self.check(no, *id);

@@ -4,9 +4,11 @@
 use std::sync::Arc;
 
 use headwater_core::ids::{NodeTime, Offset, StreamId, StreamName};
+use headwater_core::state::Now;
 use headwater_core::subscription::{TurnFailure, Verb, is_failing, stall_delay_ms};
-use headwater_core::values::{StreamLease, Subscription};
+use headwater_core::values::{StreamLease, Subscription, Tail};
 
+use super::pool_alarms::Alarms;
 use super::pool_lag::Lags;
 use super::pool_queue::{Place, PoolQueue};
 use super::pool_stalls::{LastStall, Stalls};
@@ -25,7 +27,7 @@ const EXPIRY_ERROR: &str = "its last lease has expired";
 pub(super) enum LeaseEnd<'a> {
     /// A release or a seek has ended it, which is never a stall.
     Released,
-    /// The worker has sent `done`. That is a stall if the cursor has not moved.
+    /// The worker has sent `done`. That is a stall unless the turn has made progress.
     Done,
     /// The worker has sent `done` with a failure. That is a stall even after progress.
     Failed(&'a TurnFailure),
@@ -34,18 +36,18 @@ pub(super) enum LeaseEnd<'a> {
 }
 
 impl LeaseEnd<'_> {
-    /// `has_moved` is whether the cursor has moved since the claim.
-    fn is_stall(self, has_moved: bool) -> bool {
+    /// A turn has made progress if it has moved the cursor, or has handled a due alarm.
+    fn is_stall(self, has_progress: bool) -> bool {
         match self {
             Self::Released => false,
-            Self::Done => !has_moved,
+            Self::Done => !has_progress,
             Self::Failed(_) | Self::Expired => true,
         }
     }
 
     /// Whether a stream that is still pending gets a delay. It has had `stalls` before this end.
-    pub(super) fn causes_delay(self, has_moved: bool, stalls: u64) -> bool {
-        self.is_stall(has_moved) && (is_failing(stalls + 1) || self.asked_delay_ms().is_some())
+    pub(super) fn causes_delay(self, has_progress: bool, stalls: u64) -> bool {
+        self.is_stall(has_progress) && (is_failing(stalls + 1) || self.asked_delay_ms().is_some())
     }
 
     fn asked_delay_ms(self) -> Option<u64> {
@@ -66,6 +68,7 @@ pub(super) struct Pool {
     pub(super) queue: PoolQueue,
     pub(super) stalls: Stalls,
     pub(super) lags: Lags,
+    pub(super) alarms: Alarms,
     /// The end of each lease, by its generation.
     pub(super) deadlines: Timers<u64, NodeTime>,
 }
@@ -82,12 +85,13 @@ impl Pool {
                 queue: PoolQueue::new(Arc::clone(usage)),
                 stalls: Stalls::new(Arc::clone(usage)),
                 lags: Lags::new(Arc::clone(usage)),
+                alarms: Alarms::default(),
                 deadlines,
             }
         })
     }
 
-    /// Forgets the stalls of a stream whose cursor has moved, and ends its delay.
+    /// Forgets the stalls of a stream that has made progress, and ends its delay.
     pub(super) fn forget_stalls(&mut self, id: StreamId) {
         if self.stalls.forget(id) {
             self.queue.end_delay(id);
@@ -143,6 +147,11 @@ impl Tracker {
         Some(())
     }
 
+    /// The place of a stream that joins the end of the queue now.
+    pub(super) fn last_place(&self, stream: StreamId) -> Place {
+        Place { since: self.clock.now().node, lsn: self.log.store.enqueued(), stream }
+    }
+
     /// Follows the end of a lease in the log. If the stream that has its name now is pending, that
     /// goes last in the queue, and is returned.
     pub(super) fn note_lease_end(
@@ -151,20 +160,24 @@ impl Tracker {
         lease: &StreamLease,
         end: LeaseEnd<'_>,
     ) -> Option<StreamId> {
-        self.pool(no)?.deadlines.cancel(lease.generation);
-        let stream = self.shards.tail_named(&lease.tail.name)?.stream;
+        let pool = self.pool(no)?;
+        pool.deadlines.cancel(lease.generation);
+        let has_handled_alarm = pool.alarms.handled_by.remove(&lease.generation);
+        let Tail { stream, offset: tail, .. } = self.shards.tail_named(&lease.tail.name)?;
         self.check(no, stream);
         if !self.tracked.get(&no)?.pending.contains(stream) {
             return None;
         }
-        let (since, mut until) = (self.clock.now().node, None);
+        let (place @ Place { since, .. }, mut until) = (self.last_place(stream), None);
         if stream == lease.tail.stream {
             let cursor = self.with_stored(no, |pool| pool.cursors.get(&stream).copied())?;
             self.note_lag(no, lease, cursor.unwrap_or_default(), since);
-            let has_moved = cursor != lease.acked;
-            until = self.note_stall(no, lease, end, has_moved).map(|ms| since.plus(ms));
+            let has_progress = has_handled_alarm || lease.has_moved_to(cursor);
+            let delay_ms = self.note_stall(no, lease, end, has_progress);
+            let skips_delay =
+                lease.has_only_newer_messages(cursor, tail) && self.pool(no)?.alarms.is_due(stream);
+            until = delay_ms.filter(|_| !skips_delay).map(|ms| since.plus(ms));
         }
-        let place = Place { since, lsn: self.log.store.enqueued(), stream };
         self.pool(no)?.queue.add(place, until);
         Some(stream)
     }
@@ -195,20 +208,24 @@ impl Tracker {
         no: SubscriptionNo,
         lease: &StreamLease,
         end: LeaseEnd<'_>,
-        has_moved: bool,
+        has_progress: bool,
     ) -> Option<u64> {
-        if !end.is_stall(has_moved) {
+        if !end.is_stall(has_progress) {
             return None;
         }
         self.counts.stalls += 1;
         let last = LastStall { worker: Arc::clone(&lease.holder), error: end.error() };
-        let stalls = self.pool(no)?.stalls.note(lease.tail.stream, &lease.tail.name, last);
-        stall_delay_ms(stalls, self.random()).max(end.asked_delay_ms())
+        let asked_ms = end.asked_delay_ms();
+        let stalls =
+            self.pool(no)?.stalls.note(lease.tail.stream, &lease.tail.name, last, asked_ms);
+        stall_delay_ms(stalls, self.random()).max(asked_ms)
     }
 
-    /// Ends the leases and delays that are over, and sets the timer for the next ones.
+    /// Rings the alarms that are due, ends the leases and delays that are over, and sets the timer
+    /// for the next ones.
     pub(super) fn advance_pool(&mut self, no: SubscriptionNo) -> Option<()> {
-        let now = self.clock.now().node;
+        self.ring_alarms(no);
+        let Now { node: now, wall, .. } = self.clock.now();
         let due = self.pool(no)?.deadlines.iter().take_while(|(at, _)| *at <= now);
         let expired: Vec<_> = due.take(EXPIRIES_A_STEP).map(|(_, generation)| generation).collect();
         self.pool(no)?.queue.end_delays(now);
@@ -225,11 +242,13 @@ impl Tracker {
                 self.note_lease_end(no, lease, LeaseEnd::Expired);
             }
         }
-        let Pool { queue, deadlines, .. } = self.pool(no)?;
+        let Pool { queue, deadlines, alarms, .. } = self.pool(no)?;
         if queue.ready_count() > 0 {
             queue.claims.turn.notify_one();
         }
-        let next = deadlines.next().into_iter().chain(queue.next_delay_end()).min();
+        let next_alarm = alarms.wait_ms(wall).map(|ms| now.plus(ms));
+        let next =
+            [deadlines.next(), queue.next_delay_end(), next_alarm].into_iter().flatten().min();
         self.wait(no, next);
         Some(())
     }

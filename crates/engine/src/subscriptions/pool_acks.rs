@@ -1,13 +1,14 @@
 //! Applies the acks and releases of a pool's workers (`protocol.md` §25.9). An ack can also claim.
 //! Its new leases are then part of the same command, so that they share its commit.
 
-use headwater_core::ids::{Offset, StreamId, StreamName, SubscriptionName};
+use headwater_core::ids::{Offset, StreamId, StreamName, SubscriptionName, WallTime};
 use headwater_core::refusal::{Refusal, SubscriptionRefusal};
-use headwater_core::subscription::{Ack, Offer, PoolClaim, Position, Verb};
+use headwater_core::state::Now;
+use headwater_core::subscription::{Ack, Alarm, Offer, PoolClaim, Position, Verb};
 use headwater_core::values::{StreamLease, Subscription};
 
 use super::links::Acknowledged;
-use super::pool::LeaseEnd;
+use super::pool::{LeaseEnd, Pool};
 use super::pool_claims::PoolWake;
 use super::{SubscriptionNo, Subscriptions, Tracker};
 use crate::{DurableResult, EngineError};
@@ -34,6 +35,17 @@ impl Subscriptions {
         Ok(self.log.after_whole_log(acked))
     }
 
+    /// Whether one of these acks is refused only because [`crate::Engine::allow_alarms`] has not
+    /// succeeded yet.
+    pub fn acks_set_first_alarm(&self, name: &SubscriptionName, acks: &[Ack<Position>]) -> bool {
+        let asks = acks.iter().flat_map(|ack| &ack.offsets).any(Position::sets_alarm);
+        let sets = |pool: &Subscription| {
+            let mut accepted = acks.iter().flat_map(|it| AcceptedAck::of(it, LeaseEnd::Done, pool));
+            accepted.any(|it| it.sets_alarm())
+        };
+        asks && !self.tracker.lock().accepts_alarms && self.with(name, sets) == Ok(true)
+    }
+
     /// Like [`Self::acknowledge_leases`], for acks that are `done` and have no offsets. These count
     /// as no stalls.
     pub fn release_leases(
@@ -52,6 +64,9 @@ struct AcceptedAck<'a> {
     lease: StreamLease,
     /// The new cursor, if the ack moves it.
     cursor: Option<Offset>,
+    /// The alarm of the leased stream before the ack, and after it.
+    old_alarm: Option<WallTime>,
+    new_alarm: Option<WallTime>,
     /// How the ack ends its lease, if it is `done`.
     end: Option<LeaseEnd<'a>>,
     skipped: Vec<StreamName>,
@@ -64,7 +79,18 @@ impl<'a> AcceptedAck<'a> {
         let lease = pool.lease_of(&ack.fence)?;
         let end = ack.done.then(|| ack.failure.as_ref().map_or(end, LeaseEnd::Failed));
         let skipped = pool.skipped_in(lease, &ack.offsets).map(|it| it.name.clone()).collect();
-        Ok(Self { ack, lease: lease.clone(), cursor, end, skipped })
+        let (old_alarm, new_alarm) =
+            (pool.alarm_of(lease.tail.stream), pool.alarm_after(lease, &ack.offsets));
+        Ok(Self { ack, lease: lease.clone(), cursor, old_alarm, new_alarm, end, skipped })
+    }
+
+    fn sets_alarm(&self) -> bool {
+        self.new_alarm.is_some() && self.new_alarm != self.old_alarm
+    }
+
+    /// Whether the ack clears or postpones a due alarm, which is progress.
+    fn handles_alarm(&self, now: WallTime) -> bool {
+        self.old_alarm.is_some_and(|at| Alarm::new(at, now).is_handled_by(self.new_alarm))
     }
 }
 
@@ -76,20 +102,25 @@ impl Tracker {
         end: LeaseEnd<'_>,
         claim: Option<&PoolClaim>,
     ) -> Result<Result<AckedLeases, Refusal>, EngineError> {
-        let check =
-            |pool: &Subscription| acks.iter().map(|it| AcceptedAck::of(it, end, pool)).collect();
+        let accept = |ack, pool: &Subscription| match AcceptedAck::of(ack, end, pool)? {
+            it if it.sets_alarm() && !self.accepts_alarms => {
+                Err(Refusal::from(SubscriptionRefusal::OlderNode))
+            }
+            it => Ok(it),
+        };
+        let check = |pool: &Subscription| acks.iter().map(|ack| accept(ack, pool)).collect();
         let found = self.number(name).and_then(|no| Some((no, self.with_stored(no, check)?)));
         let Some((no, checked)): Option<(_, Vec<_>)> = found else {
             return Ok(Err(SubscriptionRefusal::NotFound.into()));
         };
         let accepted: Vec<_> = checked.iter().flatten().collect();
-        let now = self.clock.now().node;
+        let Now { node: now, wall, .. } = self.clock.now();
         if let Some(pool) = self.pool(no) {
             for AcceptedAck { lease, .. } in &accepted {
                 pool.deadlines.set(lease.generation, now.plus(lease.ttl_ms));
             }
         }
-        let mut offer = claim.and_then(|claim| self.offer_after(no, claim, &accepted));
+        let mut offer = claim.and_then(|claim| self.offer_after(no, claim, &accepted, wall));
         let verb =
             |offer| Verb::AckLeases(accepted.iter().map(|it| it.ack.clone()).collect(), offer);
         let mut decided = self.submit(name, verb(offer.clone()), None)?;
@@ -100,17 +131,28 @@ impl Tracker {
         if let Err(refusal) = decided {
             return Ok(Err(refusal));
         }
-        let results = checked.into_iter().map(|it| Ok(self.note_ack(no, it?))).collect();
+        let results = checked.into_iter().map(|it| Ok(self.note_ack(no, it?, wall))).collect();
         let wakes = offer.map(|offer| self.note_leases(no, &offer)).unwrap_or_default();
         self.advance(no);
         Ok(Ok(AckedLeases { results, wakes }))
     }
 
     /// Follows an ack in the log.
-    fn note_ack(&mut self, no: SubscriptionNo, accepted: AcceptedAck<'_>) -> Acknowledged {
-        let AcceptedAck { lease, cursor, end, skipped, .. } = accepted;
-        if cursor.is_some() {
+    fn note_ack(
+        &mut self,
+        no: SubscriptionNo,
+        accepted: AcceptedAck<'_>,
+        now: WallTime,
+    ) -> Acknowledged {
+        let handles_alarm = accepted.handles_alarm(now);
+        let AcceptedAck { lease, cursor, old_alarm, new_alarm, end, skipped, .. } = accepted;
+        if handles_alarm && let Some(pool) = self.pool(no) {
+            pool.alarms.handled_by.insert(lease.generation);
+        }
+        if cursor.is_some() || handles_alarm {
             self.acknowledged(no, &[lease.tail.stream]);
+        } else if new_alarm != old_alarm {
+            self.check(no, lease.tail.stream);
         }
         let next_wake = end.and_then(|end| self.note_lease_end(no, &lease, end)).is_some();
         Acknowledged { next_wake, skipped }
@@ -122,32 +164,47 @@ impl Tracker {
         no: SubscriptionNo,
         claim: &PoolClaim,
         acks: &[&AcceptedAck<'_>],
+        now: WallTime,
     ) -> Option<Offer> {
         if self.is_paused(no) {
             return None;
         }
-        let returning: Vec<_> = acks.iter().filter_map(|ack| self.ready_after(no, ack)).collect();
+        self.ring_alarms(no);
+        let returning: Vec<_> =
+            acks.iter().filter_map(|ack| self.ready_after(no, ack, now)).collect();
         let share = self.pool(no)?.queue.share_of_ack(claim.limit, &returning);
         Some(self.offer(no, claim, &share)).filter(|offer| !offer.streams.is_empty())
     }
 
     /// The stream that [`Self::note_lease_end`] will queue without a delay after this ack.
-    fn ready_after(&self, no: SubscriptionNo, accepted: &AcceptedAck<'_>) -> Option<StreamId> {
-        let AcceptedAck { lease, cursor: moved, end, .. } = accepted;
+    fn ready_after(
+        &self,
+        no: SubscriptionNo,
+        accepted: &AcceptedAck<'_>,
+        now: WallTime,
+    ) -> Option<StreamId> {
+        let AcceptedAck { lease, cursor: moved, new_alarm, end, .. } = accepted;
         let (end, tracked) = ((*end)?, self.tracked.get(&no)?);
         let tail = self.shards.tail_named(&lease.tail.name)?;
         let is_leased = tail.stream == lease.tail.stream;
-        if (is_leased && *moved >= Some(tail.offset)) || !tracked.pending.contains(tail.stream) {
+        if !is_leased {
+            // A new stream may have waited for the lease of its name.
+            return tracked.pending.contains(tail.stream).then_some(tail.stream);
+        }
+        let may_have_messages = *moved < Some(tail.offset) && tracked.pending.contains(tail.stream);
+        let is_alarm_due = new_alarm.is_some_and(|at| Alarm::new(at, now).is_due);
+        if !(may_have_messages || is_alarm_due) {
             return None;
         }
-        if !is_leased {
-            // A new stream has waited for the lease of its name.
-            return Some(tail.stream);
-        }
         let link = self.with_stored(no, |pool| pool.link_at(&tail))??;
-        let has_moved = moved.or(link.acked) != lease.acked;
-        let stalls = tracked.pool.as_ref()?.stalls.count(tail.stream);
-        let is_delayed = end.causes_delay(has_moved, if moved.is_some() { 0 } else { stalls });
-        (link.has_pending() && !is_delayed).then_some(tail.stream)
+        let Pool { stalls, alarms, .. } = tracked.pool.as_deref()?;
+        let is_progress = moved.is_some() || accepted.handles_alarm(now);
+        let had_progress =
+            lease.has_moved_to(link.acked) || alarms.handled_by.contains(&lease.generation);
+        let stalls = if is_progress { 0 } else { stalls.count(tail.stream) };
+        let skips_delay =
+            is_alarm_due && lease.has_only_newer_messages(moved.or(link.acked), tail.offset);
+        let is_delayed = end.causes_delay(is_progress || had_progress, stalls) && !skips_delay;
+        ((link.has_pending() || is_alarm_due) && !is_delayed).then_some(tail.stream)
     }
 }

@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 use headwater_core::ids::{StreamId, SubscriptionName};
 use headwater_core::refusal::{Refusal, SubscriptionRefusal};
-use headwater_core::subscription::{Offer, PoolClaim, Verb};
+use headwater_core::subscription::{Alarm, Offer, PoolClaim, Verb};
 use headwater_core::values::{LeaseName, Tail, WakeId};
 
 use super::links::Wake;
@@ -20,8 +20,10 @@ pub struct PoolWake {
     pub wake: Wake,
     /// The name of its lease, for `Stream-Lease`.
     pub lease: LeaseName,
-    /// 1 plus the stalls since the cursor has moved.
+    /// 1 plus the stalls since the stream has last made progress.
     pub attempt: u64,
+    /// The alarm of its stream at the claim.
+    pub alarm: Option<Alarm>,
 }
 
 /// A claim that may wait. The ready streams of a pool are divided among all of them.
@@ -77,6 +79,7 @@ impl Tracker {
         no: SubscriptionNo,
         claim: &PoolClaim,
     ) -> Result<Result<Vec<PoolWake>, Refusal>, EngineError> {
+        self.ring_alarms(no);
         let found = self.tracked.get(&no).and_then(|it| Some((it, it.pool.as_ref()?)));
         let Some((tracked, pool)) = found else {
             return Ok(Err(SubscriptionRefusal::NotFound.into()));
@@ -121,16 +124,24 @@ impl Tracker {
     /// Begins the time of the leases that an offer has led to, and returns their wakes.
     pub(super) fn note_leases(&mut self, no: SubscriptionNo, offer: &Offer) -> Vec<PoolWake> {
         let mut wakes = Vec::with_capacity(offer.streams.len());
-        wakes.extend(offer.streams.iter().filter_map(|(id, tail)| self.note_lease(no, tail, *id)));
+        for (id, tail) in &offer.streams {
+            match self.note_lease(no, tail, *id) {
+                Some(wake) => wakes.push(wake),
+                // If the clock was just set back, the stream has to leave the queue.
+                None => self.check(no, tail.stream),
+            }
+        }
         wakes
     }
 
     fn note_lease(&mut self, no: SubscriptionNo, tail: &Tail, id: WakeId) -> Option<PoolWake> {
-        let (fence, deadline, link, definition) = self.with_stored(no, |pool| {
+        let (fence, deadline, link, alarm, definition) = self.with_stored(no, |pool| {
             let lease = pool.leases.of(&tail.name).filter(|lease| lease.id == id)?;
             let deadline = lease.since.plus(lease.ttl_ms);
-            Some((lease.fence(), deadline, pool.link_at(tail)?, Arc::clone(&pool.definition)))
+            let (link, alarm) = (pool.link_at(tail)?, pool.alarm_of(tail.stream));
+            Some((lease.fence(), deadline, link, alarm, Arc::clone(&pool.definition)))
         })??;
+        let alarm = alarm.map(|at| Alarm::new(at, self.clock.now().wall));
         let link = self.shards.with_retention(link);
         if link.discarded().is_some() {
             // The ack can arrive before the change of the trim, which would count nothing then.
@@ -143,6 +154,7 @@ impl Tracker {
         pool.deadlines.set(fence.generation, deadline);
         Some(PoolWake {
             attempt: pool.stalls.attempt(tail.stream),
+            alarm,
             lease: LeaseName { pool: name.clone(), generation: fence.generation, id },
             wake: Wake { name, definition, fence, links: vec![link] },
         })

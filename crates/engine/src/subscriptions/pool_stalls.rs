@@ -34,12 +34,14 @@ impl LastStall {
 struct StalledStream {
     name: StreamName,
     count: u64,
+    /// The delay that the worker has asked for at the last stall.
+    retry_after_ms: Option<u64>,
 }
 
-/// The stalls of a pool's streams since their cursors have moved, whether they are leased or not.
+/// The stalls of a pool's streams since their last progress, whether they are leased or not.
 pub(super) struct Stalls {
     streams: HashMap<StreamId, StalledStream, IdHash>,
-    /// The streams with repeated stalls.
+    /// The streams with repeated stalls, unless their handlers have only asked for a delay.
     failing: BTreeSet<StreamId>,
     /// Above the limit, the lowest ids stay, because [`Self::describe`] quotes the lowest one.
     last: BTreeMap<StreamId, LastStall>,
@@ -53,17 +55,28 @@ impl Stalls {
     }
 
     /// Counts a stall, and returns the number of stalls in a row.
-    pub(super) fn note(&mut self, id: StreamId, name: &StreamName, last: LastStall) -> u64 {
+    pub(super) fn note(
+        &mut self,
+        id: StreamId,
+        name: &StreamName,
+        last: LastStall,
+        retry_after_ms: Option<u64>,
+    ) -> u64 {
         self.usage.other_memory.change_subscription(0, last.memory_bytes());
         let replaced = self.last.insert(id, last);
         let evicted = if self.last.len() > LAST_STALLS_MAX { self.last.pop_last() } else { None };
         self.uncount(replaced.or(evicted.map(|(_, last)| last)));
 
-        let stream =
-            self.streams.entry(id).or_insert(StalledStream { name: name.clone(), count: 0 });
-        stream.count += 1;
-        if is_failing(stream.count) {
+        let stream = self.streams.entry(id).or_insert(StalledStream {
+            name: name.clone(),
+            count: 0,
+            retry_after_ms,
+        });
+        (stream.count, stream.retry_after_ms) = (stream.count + 1, retry_after_ms);
+        if is_failing(stream.count) && retry_after_ms.is_none() {
             self.failing.insert(id);
+        } else {
+            self.failing.remove(&id);
         }
         stream.count
     }
@@ -85,14 +98,19 @@ impl Stalls {
         self.uncount(all.into_values());
     }
 
-    /// The stalls of a stream since its cursor has moved.
+    /// The stalls of a stream since its last progress.
     pub(super) fn count(&self, id: StreamId) -> u64 {
         self.streams.get(&id).map_or(0, |stream| stream.count)
     }
 
-    /// The number of the current or next wake of a stream since its cursor has moved.
+    /// The number of the current or next wake of a stream since its last progress.
     pub(super) fn attempt(&self, id: StreamId) -> u64 {
         self.count(id) + 1
+    }
+
+    /// The delay that the worker has asked for at the last stall of a stream.
+    pub(super) fn retry_after_ms(&self, id: StreamId) -> Option<u64> {
+        self.streams.get(&id)?.retry_after_ms
     }
 
     pub(super) fn last(&self, id: StreamId) -> Option<&LastStall> {
@@ -111,7 +129,7 @@ impl Stalls {
     /// The text of the pool's `last_error`, if a stream is failing.
     pub(super) fn describe(&self) -> Option<String> {
         let id = self.failing.first()?;
-        let StalledStream { name, count } = self.streams.get(id)?;
+        let StalledStream { name, count, .. } = self.streams.get(id)?;
         let cause = match self.last.get(id) {
             Some(LastStall { error: Some(error), .. }) => format!(": {error}"),
             Some(_) => ": its last worker has acknowledged nothing".to_owned(),
@@ -153,7 +171,7 @@ mod tests {
         let name = StreamName::on_base("/a").unwrap();
         let last = LastStall { worker: "w".into(), error: Some("e".repeat(500).into()) };
         for no in (0..1_200).chain(0..10) {
-            stalls.note(StreamId::new(ShardNo(0), no), &name, last.clone());
+            stalls.note(StreamId::new(ShardNo(0), no), &name, last.clone(), None);
         }
         assert_eq!(counted(), LAST_STALLS_MAX * last.memory_bytes());
         stalls.forget(StreamId::new(ShardNo(0), 0));

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use headwater_core::ids::{NodeTime, Offset, StreamName, SubscriptionName};
+use headwater_core::ids::{BucketId, NodeTime, Offset, StreamName, SubscriptionName, WallTime};
 use headwater_core::refusal::Refusal;
 use headwater_core::subscription::{Link, LinkType};
 use headwater_core::values::Subscription;
@@ -19,8 +19,12 @@ pub struct PoolStream {
     pub holder: Option<(Arc<str>, NodeTime)>,
     /// See [`super::PoolWake::attempt`].
     pub attempt: u64,
-    /// How its last stall since the cursor has moved has ended, if that is still known.
+    /// How its last stall since its last progress has ended, if that is still known.
     pub last_stall: Option<LastStall>,
+    /// The delay that its worker has asked for at that stall.
+    pub retry_after_ms: Option<u64>,
+    /// The time of its alarm.
+    pub alarm: Option<WallTime>,
 }
 
 /// The values of the metrics, for all pools.
@@ -32,10 +36,14 @@ pub struct PoolStats {
     pub oldest_lease_ms: u64,
     /// Streams that wait for a claim. Paused pools do not count.
     pub ready_streams: usize,
-    /// Streams with repeated stalls.
+    /// Streams with repeated stalls, unless their handlers have only asked for a delay.
     pub failing_streams: usize,
     /// Claims that wait for a stream.
     pub waiting_claims: usize,
+    /// Alarms, whether they are due or not.
+    pub alarms: usize,
+    /// For how long the oldest one has been due. Paused pools do not count.
+    pub alarm_late_ms: u64,
 }
 
 impl Subscriptions {
@@ -47,6 +55,8 @@ impl Subscriptions {
             holder: pool.leases.of(&link.name).map(|it| (Arc::clone(&it.holder), it.since)),
             attempt: link.stream.map_or(1, |id| stalls.attempt(id)),
             last_stall: link.stream.and_then(|id| stalls.last(id)).cloned(),
+            retry_after_ms: link.stream.and_then(|id| stalls.retry_after_ms(id)),
+            alarm: link.stream.and_then(|id| pool.alarm_of(id)),
         };
         let all = |pool: &Subscription| links.iter().map(|link| of(pool, link)).collect();
         self.shards.with_subscription(name, all).unwrap_or_default()
@@ -80,6 +90,13 @@ impl Subscriptions {
         names.into_iter().map(link).collect()
     }
 
+    /// The number of failing streams in the pools of a bucket.
+    pub fn failing_streams(&self, bucket: &BucketId) -> usize {
+        let tracker = self.tracker.lock();
+        let names = tracker.buckets.get(bucket).into_iter().flat_map(|it| it.numbers.keys());
+        names.filter_map(|name| tracker.stalls_of(name)).map(Stalls::failing_count).sum()
+    }
+
     /// Whether a claim waits for a stream of any pool.
     pub fn has_waiting_claims(&self) -> bool {
         self.waiting_claims.load(Ordering::Relaxed) > 0
@@ -92,12 +109,18 @@ impl Tracker {
     }
 
     pub(super) fn pool_stats(&self) -> PoolStats {
-        let (mut stats, now) = (PoolStats::default(), self.clock.now().node);
+        let (mut stats, now) = (PoolStats::default(), self.clock.now());
         for tracked in self.tracked.values() {
             let Some(pool) = &tracked.pool else { continue };
-            let first = |pool: &Subscription| pool.leases.all().next().map(|lease| lease.since);
-            let since = self.shards.with_subscription(&tracked.name, first).ok().flatten();
-            let age_ms = since.map_or(0, |since| now.0.saturating_sub(since.0));
+            let stored = self.shards.with_subscription(&tracked.name, |pool| {
+                (pool.leases.all().next().map(|lease| lease.since), pool.alarms.len())
+            });
+            let (since, alarms) = stored.unwrap_or_default();
+            let age_ms = since.map_or(0, |since| now.node.0.saturating_sub(since.0));
+            let late_ms =
+                pool.alarms.late_ms(now.wall).filter(|_| !(tracked.is_paused || now.is_paused));
+            stats.alarms += alarms;
+            stats.alarm_late_ms = stats.alarm_late_ms.max(late_ms.unwrap_or(0));
             stats.oldest_lease_ms = stats.oldest_lease_ms.max(age_ms);
             stats.leases += pool.deadlines.len();
             stats.ready_streams += if tracked.is_paused { 0 } else { pool.queue.ready_count() };

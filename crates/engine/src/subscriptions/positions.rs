@@ -51,7 +51,11 @@ impl Unlocated {
             Start::Beyond(_) => (Offset(u64::MAX), None),
         };
         let position = position(&cursor.name, offset, Some(stream));
-        self.positions.push(Position { expected: cursor.expected, ..position });
+        self.positions.push(Position {
+            expected: cursor.expected,
+            alarm: cursor.alarm,
+            ..position
+        });
         if record.is_some() || is_inside(stream, offset) {
             self.add_lookup(metadata, record);
         }

@@ -122,7 +122,8 @@ impl Subscriptions {
         })
     }
 
-    /// Sets cursors. The positions come from [`Self::prepare_seek`].
+    /// Sets cursors and alarms. The positions come from [`Self::prepare_seek`]. Alarms are refused
+    /// until [`crate::Engine::allow_alarms`] has succeeded.
     pub fn seek(
         &self,
         name: &SubscriptionName,
@@ -258,8 +259,8 @@ impl Subscriptions {
     }
 
     /// Returns a step to repeat until it returns false. The pending streams of the subscription
-    /// then include all changes that were distributed before this call, and all that its scan
-    /// finds. Without a subscription, no scan is awaited.
+    /// then include all changes that were distributed before this call, all that its scan finds,
+    /// and the alarms that are due. Without a subscription, no scan is awaited.
     pub(crate) fn settle_pending(&self, name: Option<&SubscriptionName>) -> impl FnMut() -> bool {
         let batch = self.tracker.lock().fan_out.batches + 1;
         move || {
@@ -269,7 +270,8 @@ impl Subscriptions {
                 tracker.match_changes();
                 return true;
             }
-            name.and_then(|name| tracker.number(name)).is_some_and(|no| tracker.scan(no))
+            name.and_then(|name| tracker.number(name))
+                .is_some_and(|no| tracker.scan(no) || tracker.ring_alarms(no))
         }
     }
 

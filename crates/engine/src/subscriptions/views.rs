@@ -39,6 +39,10 @@ pub struct SubscriptionStatus {
     pub next_attempt: Option<NodeTime>,
     /// The number of leases of a pool.
     pub leased_streams: usize,
+    /// The number of alarms of a pool.
+    pub alarms: usize,
+    /// For how many milliseconds the oldest of them has been due, if it is.
+    pub alarm_late_ms: Option<u64>,
     /// Whether pending messages are not being processed. One expired lease does not show that.
     pub has_failed: bool,
     /// Why that is so, and at which stream a lease has expired.
@@ -113,6 +117,8 @@ impl Subscriptions {
                 pending_since: tracked.and_then(Tracked::pending_since),
                 next_attempt,
                 leased_streams: found.leases.count(),
+                alarms: found.alarms.len(),
+                alarm_late_ms: pool.and_then(|pool| pool.alarms.late_ms(self.clock.now().wall)),
                 has_failed: problem.is_some() || expiries.is_some_and(Expiries::are_repeated),
                 last_error: describe(problem, expiries.and_then(Expiries::newest_suspect)),
                 last_response: tracked

@@ -19,6 +19,9 @@ const EXPLICIT_LINK_BYTES: usize = 300;
 const LEASE_BYTES: usize = 400;
 const QUEUED_STREAM_BYTES: usize = 100;
 
+/// An alarm with its timer.
+const ALARM_BYTES: usize = 100;
+
 /// What [`super::MemoryQuota::covers_all_state`] adds to the streams.
 #[derive(Default)]
 pub struct OtherMemory {
@@ -48,13 +51,14 @@ impl OtherMemory {
         self.change_subscription(before * QUEUED_STREAM_BYTES, streams * QUEUED_STREAM_BYTES);
     }
 
-    /// The bytes of a subscription with its stored links and leases.
+    /// The bytes of a subscription with its stored links, leases and alarms.
     pub(crate) fn of_subscription(subscription: &Subscription) -> usize {
         SUBSCRIPTION_BYTES
             + subscription.definition.config.description.as_ref().map_or(0, String::len)
             + subscription.link_count() * LINK_BYTES
             + subscription.explicit.len() * EXPLICIT_LINK_BYTES
             + subscription.leases.count() * LEASE_BYTES
+            + subscription.alarms.len() * ALARM_BYTES
     }
 
     /// Does nothing unless `state` is the shard that has the keys.

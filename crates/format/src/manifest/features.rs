@@ -12,6 +12,7 @@ pub(super) const VERSION_WITH_FLAGS: u32 = 9;
 
 const SPLIT_FLAG: u32 = 1;
 const POOLS_FLAG: u32 = 2;
+const ALARMS_FLAG: u32 = 4;
 
 /// What a reader of a data directory has to know. A feature is never removed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -20,20 +21,28 @@ pub struct Features {
     pub split: bool,
     /// A pool was created.
     pub pools: bool,
+    /// An alarm was set in a pool.
+    pub alarms: bool,
 }
 
 impl Features {
-    /// Those of a new directory.
-    pub const NONE: Self = Self { split: false, pools: false };
+    /// The features of a new directory.
+    pub const NONE: Self = Self { split: false, pools: false, alarms: false };
     /// Only a split.
     pub const SPLIT: Self = Self { split: true, ..Self::NONE };
     /// Only pools.
     pub const POOLS: Self = Self { pools: true, ..Self::NONE };
+    /// Pools with alarms.
+    pub const ALARMS: Self = Self { alarms: true, ..Self::POOLS };
 
     /// The features of both.
     #[must_use]
     pub fn with(self, other: Self) -> Self {
-        Self { split: self.split || other.split, pools: self.pools || other.pools }
+        Self {
+            split: self.split || other.split,
+            pools: self.pools || other.pools,
+            alarms: self.alarms || other.alarms,
+        }
     }
 
     /// Whether these have all of `other`.
@@ -50,18 +59,24 @@ impl Features {
         }
     }
 
-    /// Those of a version without flags.
+    /// The features of a version without flags.
     pub fn of_version(version: u32) -> Self {
         Self { split: version == VERSION_WITH_SPLITS, ..Self::NONE }
     }
 
     pub(super) fn flags(self) -> u32 {
-        u32::from(self.split) * SPLIT_FLAG + u32::from(self.pools) * POOLS_FLAG
+        u32::from(self.split) * SPLIT_FLAG
+            + u32::from(self.pools) * POOLS_FLAG
+            + u32::from(self.alarms) * ALARMS_FLAG
     }
 
     /// `None` if a flag is unknown.
     pub(super) fn of_flags(flags: u32) -> Option<Self> {
-        let known = Self { split: flags & SPLIT_FLAG != 0, pools: flags & POOLS_FLAG != 0 };
+        let known = Self {
+            split: flags & SPLIT_FLAG != 0,
+            pools: flags & POOLS_FLAG != 0,
+            alarms: flags & ALARMS_FLAG != 0,
+        };
         (known.flags() == flags).then_some(known)
     }
 }

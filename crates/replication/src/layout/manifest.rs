@@ -148,6 +148,7 @@ impl Version {
             split: self.origin.is_some(),
             segment_lists: self.has_segment_lists,
             pools: self.data_features.pools,
+            alarms: self.data_features.alarms,
         };
         let mut out = Writer::with_features(VERSION_MAGIC, features);
         out.number(self.data_features.version().into());
@@ -201,7 +202,8 @@ impl Version {
     fn read(fields: &mut Reader<'_>, data_format: u32) -> Option<Self> {
         Some(Self {
             data_features: if fields.features.pools {
-                manifest::Features { split: fields.flag()?, pools: true }
+                let alarms = fields.features.alarms;
+                manifest::Features { split: fields.flag()?, pools: true, alarms }
             } else {
                 manifest::Features::of_version(data_format)
             },

@@ -17,28 +17,33 @@ const FORMAT_WITH_FLAGS: u32 = 5;
 const SPLIT_FLAG: u64 = 1;
 const SEGMENT_LISTS_FLAG: u64 = 2;
 const POOLS_FLAG: u64 = 4;
+const ALARMS_FLAG: u64 = 8;
 
 /// Larger numbers are damage. So decoded numbers can be added without overflow.
 pub(super) const NUMBER_MAX: u64 = 1 << 60;
 
 /// What a reader of an object has to know. No feature implies another one.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[expect(clippy::struct_excessive_bools, reason = "each is a stored flag")]
 pub(super) struct Features {
     pub(super) split: bool,
     pub(super) segment_lists: bool,
     pub(super) pools: bool,
+    pub(super) alarms: bool,
 }
 
 impl Features {
-    pub(super) const NONE: Self = Self { split: false, segment_lists: false, pools: false };
+    pub(super) const NONE: Self =
+        Self { split: false, segment_lists: false, pools: false, alarms: false };
     pub(super) const SPLIT: Self = Self { split: true, ..Self::NONE };
     pub(super) const SEGMENT_LISTS: Self = Self { segment_lists: true, ..Self::NONE };
 
     fn flags(self) -> u64 {
-        let Self { split, segment_lists, pools } = self;
+        let Self { split, segment_lists, pools, alarms } = self;
         u64::from(split) * SPLIT_FLAG
             + u64::from(segment_lists) * SEGMENT_LISTS_FLAG
             + u64::from(pools) * POOLS_FLAG
+            + u64::from(alarms) * ALARMS_FLAG
     }
 
     /// `None` if a flag is unknown.
@@ -47,6 +52,7 @@ impl Features {
             split: flags & SPLIT_FLAG != 0,
             segment_lists: flags & SEGMENT_LISTS_FLAG != 0,
             pools: flags & POOLS_FLAG != 0,
+            alarms: flags & ALARMS_FLAG != 0,
         };
         (known.flags() == flags).then_some(known)
     }
@@ -186,7 +192,7 @@ mod tests {
 
     #[test]
     fn each_set_of_features_is_written_in_the_oldest_format_that_has_it() {
-        for (flags, format) in [(0, 3), (1, 4), (2, 5), (3, 5), (4, 5), (7, 5)] {
+        for (flags, format) in [(0, 3), (1, 4), (2, 5), (3, 5), (4, 5), (7, 5), (12, 5), (15, 5)] {
             let features = Features::of_flags(flags).unwrap();
             assert_eq!(read(Writer::with_features(MAGIC, features)).unwrap(), (format, features));
         }

@@ -18,7 +18,7 @@ const TARGET_ID: u128 = 7;
 const AUDITED: Audited = Audited { store_id: TARGET_ID };
 
 /// Each golden store, and what its data needs.
-const FORMATS: [(&str, Features); 8] = [
+const FORMATS: [(&str, Features); 9] = [
     ("v1", Features::NONE),
     ("v2", Features::NONE),
     ("v3", Features::NONE),
@@ -26,7 +26,8 @@ const FORMATS: [(&str, Features); 8] = [
     ("v5", Features::NONE),
     ("v5-split", Features::SPLIT),
     ("v5-pools", Features::POOLS),
-    ("v5-pools-split", Features { split: true, pools: true }),
+    ("v5-pools-split", Features { split: true, ..Features::POOLS }),
+    ("v5-alarms", Features::ALARMS),
 ];
 
 /// Writes each kind of object.
@@ -85,6 +86,7 @@ fn load(format: &str) -> (Arc<World>, History) {
         "v5-split" => write_target(&with_lists(), Features::NONE),
         "v5-pools" => write(&with_lists(), Features::POOLS),
         "v5-pools-split" => write_target(&with_lists(), Features::POOLS),
+        "v5-alarms" => write(&with_lists(), Features::ALARMS),
         _ => write(&settings(), Features::NONE),
     };
     let written = std::mem::take(&mut *world.memory.objects());

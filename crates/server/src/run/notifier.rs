@@ -83,9 +83,17 @@ async fn run(engine: Arc<Engine>, sender: Arc<WebhookSender>) {
         }
         if Instant::now() < batch_ends {
             tokio::time::sleep_until(batch_ends).await;
-            let _idle = tokio::time::timeout(TIMER_INTERVAL, engine.notifier_work()).await.is_err();
+            let _idle =
+                tokio::time::timeout(idle_wait(&engine), engine.notifier_work()).await.is_err();
         } else {
             tokio::task::yield_now().await;
         }
     }
+}
+
+/// While a claim waits, the wait ends at the next timer, so that an alarm rings on time. Otherwise,
+/// timers that are close together share a step, and so a commit.
+fn idle_wait(Engine { subscriptions, .. }: &Engine) -> Duration {
+    let exact = subscriptions.has_waiting_claims().then(|| subscriptions.until_next_timer());
+    exact.flatten().map_or(TIMER_INTERVAL, |wait| wait.min(TIMER_INTERVAL))
 }

@@ -162,9 +162,10 @@ fn the_writer_writes_version_8_for_a_split() {
 }
 
 #[test]
-fn the_writer_writes_version_9_for_pools_with_and_without_a_split() {
+fn the_writer_writes_version_9_for_pools_and_alarms_with_and_without_a_split() {
     let both = Features::POOLS.with(Features::SPLIT);
-    for (folder, features) in [("v9", Features::POOLS), ("v9-split", both)] {
+    let all = [("v9", Features::POOLS), ("v9-split", both), ("v9-alarms", Features::ALARMS)];
+    for (folder, features) in all {
         assert_is_golden(&example_with(9, features).0, folder);
         let (_, manifest) = load_folder(folder)
             .contents()

@@ -82,6 +82,7 @@ fn pool_bodies(pool: &SubscriptionName, body: &SubscriptionBody<'_>) {
         let offsets: usize = wakes.acks.iter().map(|ack| ack.offsets.len()).sum();
         assert!(offsets <= STREAMS_MAX);
         assert_eq!(offsets, wakes.incarnations.len(), "the handler pairs them");
+        assert_eq!(offsets, wakes.alarms.len(), "the handler pairs them");
         assert!(wakes.acks.iter().all(|ack| ack.done || ack.failure.is_none()));
         assert!(wakes.claim.is_none() || (wakes.is_list && !wakes.is_heartbeat()));
         for Fence { wake_id, .. } in wakes.acks.iter().map(|ack| &ack.fence) {

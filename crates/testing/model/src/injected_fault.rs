@@ -91,6 +91,8 @@ pub enum InjectedFault {
     NoClaimLimit,
     /// Each wake is a first attempt.
     NoAttempts,
+    /// The ack of a single wake sets no alarm.
+    NoAlarms,
 }
 
 impl InjectedFault {
@@ -140,7 +142,8 @@ impl InjectedFault {
     ];
 
     /// The faults that need cases with pools.
-    pub const POOLS: [Self; 3] = [Self::NoFence, Self::NoClaimLimit, Self::NoAttempts];
+    pub const POOLS: [Self; 4] =
+        [Self::NoFence, Self::NoClaimLimit, Self::NoAttempts, Self::NoAlarms];
 
     /// Returns the settings that the server gets instead of the model's.
     pub fn settings(self, settings: Settings) -> Settings {
@@ -183,6 +186,7 @@ impl InjectedFault {
             }
             Self::EditorCloses if ask.header("stream-closed").is_some() => ask.is_of_editor = false,
             Self::NoFence => without(&mut ask, "Stream-Lease"),
+            Self::NoAlarms => edit(&mut ask.body, "/acks/0/alarm_at_ms", |at| *at = Value::Null),
             Self::NoClaimLimit => edit(&mut ask.body, "/limit", |limit| {
                 if limit == 1 {
                     *limit = json!(2);

@@ -7,11 +7,13 @@
 //! `term.rs` checks the log: a name has one lease at a time, no write follows the end of its lease,
 //! no lease expires early, a heartbeat writes nothing, and no stream gets two turns while another
 //! waits. `workers.rs` predicts each result, and `history.rs` checks what a start has recovered.
-//! In the end, workers must be able to finish all work.
+//! Only requests change an alarm, and none rings early, even if the clock is set (`alarms.rs`). In
+//! the end, workers must be able to finish all work, and each alarm must have rung.
 //!
 //! Gaps: only one claim waits at a time, the length of a delay is not checked, and no request has
 //! enough appends for two groups.
 
+mod alarms;
 mod changes;
 mod history;
 mod stored;
@@ -25,9 +27,9 @@ use std::sync::Arc;
 
 use derive_more::Display;
 use headwater_core::command::Command;
-use headwater_engine::clock::ManualClock;
+use headwater_engine::clock::{Clock as _, ManualClock};
 use headwater_engine::{Dependencies, Engine, SubscriptionLimits};
-use headwater_format::manifest::Manifest;
+use headwater_format::manifest::{Features, Manifest};
 use headwater_storage::{Error, Kind, Options};
 use headwater_testkit::disk::FaultDisk;
 use headwater_testkit::{Rng, Trace};
@@ -42,12 +44,13 @@ use crate::page_loads::failed;
 use crate::world::{Report, guarded};
 
 /// The rare events that a few seeds must reach.
-pub const EVENTS: [&str; 22] = [
+pub const EVENTS: [&str; 25] = [
     "ack: a lease of an earlier term",
     "ack: a turn ends early",
     "ack: a turn fails after progress",
     "ack: a worker asks for a delay",
     "ack: accepted",
+    "ack: an alarm waits for its format",
     "ack: claims its own stream",
     "ack: fenced",
     "ack: invalid",
@@ -55,7 +58,9 @@ pub const EVENTS: [&str; 22] = [
     "change: a leased stream is unlinked",
     "change: a seek ends a lease",
     "claim: a stream after its delay",
+    "claim: only an alarm is due",
     "claim: waits while paused",
+    "clock: set back with a due alarm",
     "full disk: a request is refused",
     "log: a lease expires",
     "log: a new stream has waited for the lease of its name",
@@ -68,11 +73,13 @@ pub const EVENTS: [&str; 22] = [
 ];
 
 /// The events that only clusters can reach.
-pub const SPLIT_EVENTS: [&str; 2] = ["split: a lease moves", "split: an ack is refused"];
+pub const SPLIT_EVENTS: [&str; 3] =
+    ["split: a lease moves", "split: an alarm moves", "split: an ack is refused"];
 
 const STEPS: usize = 600;
 const AMPLE_CAPACITY: u64 = 64 << 20;
 const LOG_FILE_BYTES: u64 = 8 << 10;
+const CLOCK_STEP_MS_MAX: u64 = 5_000;
 
 /// All work must be done within this time. The longest delay of a stream is 72 s.
 const FINISH_SECONDS_MAX: usize = 100;
@@ -95,6 +102,10 @@ pub enum Bug {
     WakeBeforeDurable,
     /// A pool is created before the manifest declares pools.
     PoolBeforeManifest,
+    /// An ack without an alarm clears the stored one.
+    AckForgetsAlarm,
+    /// An alarm rings before its time.
+    AlarmRingsEarly,
 }
 
 /// Settings of a simulation.
@@ -114,12 +125,13 @@ struct Machine {
     disk: FaultDisk,
     history: Rc<RefCell<History>>,
     bug: Option<Bug>,
-    has_allowed_pools: bool,
+    /// The features that the manifest may have.
+    allowed: Features,
 }
 
 impl Bug {
     /// All bugs.
-    pub const ALL: [Self; 7] = [
+    pub const ALL: [Self; 9] = [
         Self::SingleWriteUnfenced,
         Self::BatchUnfenced,
         Self::MultiAppendUnfenced,
@@ -127,6 +139,8 @@ impl Bug {
         Self::LeaseShortenedAtStart,
         Self::WakeBeforeDurable,
         Self::PoolBeforeManifest,
+        Self::AckForgetsAlarm,
+        Self::AlarmRingsEarly,
     ];
 
     /// A bug must be detected within this many seeds.
@@ -154,7 +168,7 @@ pub fn run(seed: u64, Config { bug, lines }: Config) -> Report {
     let trace = if lines { Trace::with_lines() } else { Trace::default() };
     let disk = FaultDisk::new(AMPLE_CAPACITY, rng.fork(), trace.clone());
     let (clock, history) = (ManualClock::at(EPOCH_MS), Rc::default());
-    let mut machine = Machine { rng, trace, clock, disk, history, bug, has_allowed_pools: false };
+    let mut machine = Machine { rng, trace, clock, disk, history, bug, allowed: Features::NONE };
     let violation = guarded(|| machine.run()).err();
     let (trace, coverage) = (&machine.trace, machine.history.take().counts);
     Report { trace: trace.hash(), lines: trace.lines(), coverage, happened: false, violation }
@@ -168,7 +182,9 @@ impl Machine {
         for _ in 0..STEPS {
             match self.rng.below(200) {
                 0..15 if !term.has_pool() => self.create_pool(&mut term)?,
-                0..115 => term.step()?,
+                0..8 if !term.are_alarms_allowed() => self.allow_alarms(&mut term)?,
+                0..112 => term.step()?,
+                112..115 => self.set_clock(&term),
                 115..145 => self.commit(&mut term)?,
                 145..170 => notify(&mut term)?,
                 170..186 => self.clock.pass(self.rng.below(1_000)),
@@ -199,8 +215,9 @@ impl Machine {
     }
 
     fn start(&mut self) -> Check<Term> {
-        if self.declares_pools()? && !self.has_allowed_pools {
-            return violation!("the manifest declares pools before the first one");
+        let declared = self.declared()?;
+        if !self.allowed.include(declared) {
+            return violation!("the manifest declares {declared:?} before their first use");
         }
         let dependencies = Dependencies {
             disk: Arc::new(self.disk.clone()),
@@ -253,7 +270,7 @@ impl Machine {
     }
 
     fn create_pool(&mut self, term: &mut Term) -> Check {
-        self.has_allowed_pools = true;
+        self.allowed = self.allowed.with(Features::POOLS);
         if self.bug != Some(Bug::PoolBeforeManifest) {
             match term.engine.allow_pools() {
                 Ok(()) => {}
@@ -262,16 +279,38 @@ impl Machine {
             }
         }
         term.create_pool()?;
-        if term.has_pool() && !self.declares_pools()? {
+        if term.has_pool() && !self.declared()?.pools {
             return violation!("a pool is in the log before the manifest declares pools");
         }
         Ok(())
     }
 
-    /// Whether the manifest would have the feature after a power cut.
-    fn declares_pools(&self) -> Check<bool> {
+    fn allow_alarms(&mut self, term: &mut Term) -> Check {
+        self.allowed = self.allowed.with(Features::ALARMS);
+        match term.engine.allow_alarms() {
+            Ok(()) if self.declared()?.alarms => term.note_alarms_allowed(),
+            Ok(()) => return violation!("alarms are allowed before the manifest declares them"),
+            Err(_) if self.is_tight() => {}
+            Err(error) => return violation!("no alarms: {error}"),
+        }
+        Ok(())
+    }
+
+    /// Sets the wall clock back or ahead.
+    fn set_clock(&mut self, term: &Term) {
+        let from = self.clock.wall().0;
+        let to = from - CLOCK_STEP_MS_MAX + self.rng.below(2 * CLOCK_STEP_MS_MAX);
+        self.trace.line(format_args!("the clock is set from {from} to {to}"));
+        if term.stored.alarms().values().any(|at| to < at.0 && at.0 <= from) {
+            term.count("clock: set back with a due alarm");
+        }
+        self.clock.jump(to);
+    }
+
+    /// The features that the manifest would have after a power cut.
+    fn declared(&self) -> Check<Features> {
         let manifest = Manifest::load(&self.disk.copy().crash(true)).map_err(failed)?;
-        Ok(manifest.is_some_and(|manifest| manifest.features.pools))
+        Ok(manifest.map_or(Features::NONE, |manifest| manifest.features))
     }
 
     fn commit(&self, term: &mut Term) -> Check {

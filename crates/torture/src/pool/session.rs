@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 
 use derive_more::Display;
 
+use super::alarms::Alarms;
 use crate::log::{Checked, breach};
 
 /// The length of each message of a session.
@@ -28,6 +29,7 @@ pub(super) struct Session {
     pub(super) queued: u64,
     /// The highest offset of an accepted ack.
     pub(super) acked: u64,
+    pub(super) alarms: Alarms,
     /// The newest generation that a claim has returned.
     claimed: u64,
     /// Since the last audit: the tail of the session as each holder found it, and its generation.

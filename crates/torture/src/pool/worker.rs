@@ -1,9 +1,10 @@
 //! A worker of the pool. It keeps its wakes from round to round, and sometimes freezes one,
-//! abandons it, or ends its turn early. It also queues the work.
+//! abandons it, or ends its turn early. It also queues the work, and sets and clears alarms.
 
 use headwater_plain_http::Request;
 use serde_json::{Value, json};
 
+use super::alarms::{NO_ALARM, now_ms};
 use super::{INBOXES, Pool, SUBSCRIPTION, WORK, inbox_no, session_path, tail_in};
 use crate::attempt::{Attempt, expect};
 use crate::client::Client;
@@ -12,6 +13,9 @@ use crate::judge::RoundContext;
 use crate::log::{Checked, breach};
 use crate::rng::Rng;
 use crate::world::World;
+
+/// The longest time from a claim to the alarm that its turn sets, in milliseconds.
+const ALARM_DELAY_MS_MAX: u64 = 200;
 
 /// The worker.
 #[derive(Debug)]
@@ -33,6 +37,10 @@ struct Wake {
     end: u64,
     /// Whether the session says that the inbox is processed up to `end`.
     is_processed: bool,
+    /// The member `alarm_due`, which older servers lack.
+    is_alarm_due: Option<bool>,
+    /// The member `alarm_at_ms` of its last ack.
+    next_alarm: Option<u64>,
 }
 
 impl<'a> PoolWorker<'a> {
@@ -63,8 +71,8 @@ impl<'a> PoolWorker<'a> {
             let inbox = usize::try_from(rng.below(INBOXES as u64)).expect("a small number");
             self.pool.queue_work(client, inbox)?;
             self.current = self.claim(world, client)?;
-            if let Some(wake) = self.current.as_mut().filter(|_| rng.one_in(3)) {
-                wake.end = wake.cursor + WORK.len() as u64;
+            if let Some(wake) = &mut self.current {
+                wake.vary(rng);
             }
             return Ok(());
         };
@@ -104,12 +112,20 @@ impl<'a> PoolWorker<'a> {
         let body = json!({"worker": "torture", "limit": 1});
         let request = Request::new("POST", format!("{SUBSCRIPTION}/claim")).json(&body);
         let answer = expect(client, &request, &[200])?.json();
-        let wake = match answer["wakes"].as_array().map(Vec::as_slice) {
+        let (wake, alarm) = match answer["wakes"].as_array().map(Vec::as_slice) {
             Some([]) => return Ok(None),
-            Some([wake]) => Wake::of(wake, &acked)?,
+            Some([wake]) => (Wake::of(wake, &acked)?, wake["alarm_at_ms"].as_u64()),
             _ => breach!("invalid wakes: {answer}")?,
         };
         world.count("leases", 1);
+        if wake.is_alarm_due == Some(true) {
+            world.count("alarms", 1);
+            if alarm.is_none_or(|at| at > now_ms()) {
+                breach!("an alarm rings early: {answer}")?;
+            }
+        }
+        let alarm = alarm.unwrap_or(NO_ALARM);
+        self.pool.check(wake.inbox, |session| session.alarms.check(wake.generation, alarm))?;
         self.pool.with(wake.inbox, |session| session.claimed(wake.generation));
         let head = Request::new("HEAD", session_path(wake.inbox));
         let tail = tail_in(&expect(client, &head, &[200])?)?;
@@ -139,9 +155,16 @@ impl<'a> PoolWorker<'a> {
     fn finish(&self, client: &mut Client, wake: &Wake, mut body: Value) -> Attempt {
         body["acks"] = json!([{"stream": wake.stream, "offset": format!("{:020}", wake.end)}]);
         body["done"] = true.into();
+        if let Some(at_ms) = wake.next_alarm {
+            body["acks"][0]["alarm_at_ms"] = at_ms.into();
+            self.pool.with(wake.inbox, |session| session.alarms.send(wake.generation, at_ms));
+        }
         let request = wake.request("ack", body);
         if expect(client, &request, &[200, 409])?.status == 200 {
-            self.pool.with(wake.inbox, |session| session.acked = session.acked.max(wake.end));
+            self.pool.with(wake.inbox, |session| {
+                session.acked = session.acked.max(wake.end);
+                session.alarms.accepted(wake.generation);
+            });
         }
         Ok(())
     }
@@ -157,12 +180,41 @@ impl Wake {
             return breach!("invalid wake: {wake}");
         };
         let inbox = inbox_no(link)?;
-        if !(acked[inbox]..link.tail).contains(&link.cursor) {
+        let is_alarm_due = wake["alarm_due"].as_bool();
+        let has_work = link.cursor < link.tail || is_alarm_due == Some(true);
+        if !(has_work && (acked[inbox]..=link.tail).contains(&link.cursor)) {
             return breach!("after an ack of {}, a claim gets {wake}", acked[inbox]);
         }
         let (stream, lease, cursor, end) =
             (link.name.clone(), lease.to_owned(), link.cursor, link.tail);
-        Ok(Self { inbox, stream, lease, generation, cursor, end, is_processed: false })
+        let next_alarm = (is_alarm_due == Some(true)).then_some(NO_ALARM);
+        let is_processed = false;
+        Ok(Self {
+            inbox,
+            stream,
+            lease,
+            generation,
+            cursor,
+            end,
+            is_processed,
+            is_alarm_due,
+            next_alarm,
+        })
+    }
+
+    /// Lets the turn end early, or set, keep or clear an alarm.
+    fn vary(&mut self, rng: &mut Rng) {
+        if rng.one_in(3) {
+            self.end = self.end.min(self.cursor + WORK.len() as u64);
+        }
+        if self.is_alarm_due.is_some() {
+            self.next_alarm = match rng.below(8) {
+                0..4 => Some(now_ms() + rng.below(ALARM_DELAY_MS_MAX)),
+                4 => Some(NO_ALARM),
+                5 => None,
+                _ => self.next_alarm,
+            };
+        }
     }
 
     fn request(&self, verb: &str, mut body: Value) -> Request {

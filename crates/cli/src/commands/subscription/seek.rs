@@ -135,6 +135,7 @@ fn plan_move(
         record: args.record,
         expected_offset: None,
         incarnation: link.incarnation.clone(),
+        alarm_at_ms: None,
     };
     // `--yes` confirms the command line, whatever workers do meanwhile. An answer confirms the
     // count.

@@ -34,17 +34,19 @@ pub(crate) struct List {
 
 /// Show the settings and the state of a subscription, and why its streams fail.
 ///
-/// For the first failing streams of a pool, it reports the record, the pending messages, the worker
-/// and the error. On a terminal, it also lists the first streams that are leased or have stalled.
+/// For a pool, it shows the number of alarms, and how late the oldest due one is. For the first
+/// failing streams, it reports the record, the pending messages, the worker and the error. On a
+/// terminal, it also lists the first streams that are leased or have stalled.
 #[derive(Debug, clap::Args)]
 #[command(after_help = SHOW_EXAMPLES)]
 pub(crate) struct Show {
-    /// List its streams and their cursors instead.
+    /// List its streams with their cursors and alarms instead.
     #[arg(long)]
     streams: bool,
 
     /// List the streams of a pool that are leased or have stalled, with their workers, pending
-    /// messages and errors. A stream is failing from its third attempt on.
+    /// messages and errors. A stream is failing from its third attempt on, unless its handler has
+    /// asked for a delay.
     #[arg(long, conflicts_with = "streams")]
     active: bool,
 
@@ -73,7 +75,9 @@ const SUBSCRIPTIONS: &[Column] = &[
     Column::new(member!(SubscriptionEntry.holder), Kind::Text).optional(2),
     Column::new(member!(SubscriptionEntry.last_error), Kind::Text).optional(3),
     Column::new(member!(SubscriptionEntry.leased_streams), Kind::Number).optional(2),
+    Column::new(member!(SubscriptionEntry.alarms), Kind::Number).optional(4),
     Column::new(member!(SubscriptionEntry.paused), Kind::JsonOnly),
+    Column::new(member!(SubscriptionEntry.alarm_late_ms), Kind::JsonOnly),
 ];
 
 const LINKS: &[Column] = &[
@@ -85,6 +89,7 @@ const LINKS: &[Column] = &[
     Column::new(member!(LinkedStream.pending_messages), Kind::Number).optional(1),
     Column::new(member!(LinkedStream.acked_record), Kind::Number).optional(3),
     Column::new(member!(LinkedStream.pending_since), Kind::Text).optional(4),
+    Column::new(member!(LinkedStream.alarm_at_ms), Kind::Time).optional(1),
     Column::new(member!(LinkedStream.discarded), Kind::JsonOnly),
     Column::new(member!(LinkedStream.incarnation), Kind::JsonOnly),
     Column::new(member!(LinkedStream.holder), Kind::JsonOnly),
@@ -92,6 +97,7 @@ const LINKS: &[Column] = &[
     Column::new(member!(LinkedStream.attempt), Kind::JsonOnly),
     Column::new(member!(LinkedStream.last_worker), Kind::JsonOnly),
     Column::new(member!(LinkedStream.last_error), Kind::JsonOnly),
+    Column::new(member!(LinkedStream.retry_after_ms), Kind::JsonOnly),
 ];
 
 const ACTIVE_LINKS: &[Column] = &[
@@ -106,6 +112,8 @@ const ACTIVE_LINKS: &[Column] = &[
     Column::new(member!(LinkedStream.pending_since), Kind::Text).optional(4),
     Column::new(member!(LinkedStream.last_worker), Kind::Text).optional(7),
     Column::new(member!(LinkedStream.last_error), Kind::Text).optional(8),
+    Column::new(member!(LinkedStream.alarm_at_ms), Kind::Time).optional(4),
+    Column::new(member!(LinkedStream.retry_after_ms), Kind::Number).optional(2),
 ];
 
 fn with_optional_slash(text: &str) -> Result<Namespace, &'static str> {
@@ -186,15 +194,25 @@ fn print_first_active(target: &Target, mut table: Table, screen: Screen) -> Outc
 }
 
 /// Prints on stderr why the first failing streams fail, and what to do next.
-fn report_failing(target: &Target, Active { failing, .. }: &Active, screen: Screen) {
-    let Some(first) = failing.first() else { return };
-    say("");
+fn report_failing(target: &Target, Active { failing, delayed, .. }: &Active, screen: Screen) {
+    if !failing.is_empty() || *delayed > 0 {
+        say("");
+    }
     failing.iter().take(ACTIVE_SHOWN_MAX).filter_map(stalls::describe).for_each(say);
     if failing.len() > ACTIVE_SHOWN_MAX {
         say("more streams are failing: --active --json lists all with their errors");
     }
+    match delayed {
+        0 => {}
+        1 => say("1 stream is delayed by its handler, and is not failing"),
+        _ => say(format_args!(
+            "{delayed} streams are delayed by their handlers, and are not failing"
+        )),
+    }
+    let Some(first) = failing.first() else { return };
     let (skip, retry) = (stalls::skip_command(target, first), printable(&target.command("retry")));
-    hint(screen, &format!("`{skip}` shows the message that blocks it, and asks before it skips"));
+    let what = if first.has_pending { "message" } else { "alarm" };
+    hint(screen, &format!("`{skip}` shows the {what} that blocks it, and asks before it skips"));
     hint(screen, &format!("once the handler is fixed, `{retry}` tries again without a delay"));
 }
 
@@ -211,7 +229,7 @@ pub(super) fn report_discarded(link: &Value) {
     }
 }
 
-pub(super) fn fields(subscription: &Value) -> [Field; 19] {
+pub(super) fn fields(subscription: &Value) -> [Field; 21] {
     let field = |name| (name, subscription[name].clone());
     let webhook = &subscription[member!(SubscriptionEntry.webhook)];
     let signing = &webhook[member!(Webhook.signing)];
@@ -235,5 +253,7 @@ pub(super) fn fields(subscription: &Value) -> [Field; 19] {
         field(member!(SubscriptionEntry.pending_since)),
         field(member!(SubscriptionEntry.last_response)),
         field(member!(SubscriptionEntry.leased_streams)),
+        field(member!(SubscriptionEntry.alarms)),
+        field(member!(SubscriptionEntry.alarm_late_ms)),
     ]
 }

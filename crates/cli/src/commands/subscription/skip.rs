@@ -2,6 +2,7 @@
 
 use headwater_contract::{LinkedStream, SeekCursor, member};
 use headwater_core::ids::Offset;
+use headwater_core::subscription::AlarmChange;
 use serde_json::Value;
 
 use super::distance::Ruler;
@@ -20,6 +21,8 @@ use crate::output::screen::{Screen, printable, say};
 /// It shows the first pending message, the error of its handler, and how many other streams fail.
 /// It then asks for confirmation, so you can also use it just to look. The message stays in the
 /// stream, and `headwater subscription seek` can replay it.
+///
+/// If the stream has no pending message, it offers to clear the stream's alarm instead.
 ///
 /// If a worker moves the cursor before the answer, nothing is skipped.
 #[derive(Debug, clap::Args)]
@@ -52,9 +55,6 @@ const SHOWN_BYTES_MAX: usize = 2_000;
 /// The most streams that an error names as choices.
 const CHOICES_MAX: usize = 10;
 
-/// Why it matters that other streams fail too.
-const OUTAGE: &str = "if the cause is an outage, this message is good";
-
 /// The first pending message of a stream.
 struct Message {
     bytes: Vec<u8>,
@@ -63,27 +63,34 @@ struct Message {
     record: Value,
 }
 
+impl Message {
+    fn preview(&self) -> String {
+        let len = self.bytes.len();
+        let text = String::from_utf8_lossy(&self.bytes[..len.min(SHOWN_BYTES_MAX)]);
+        let rest =
+            if len > SHOWN_BYTES_MAX { format!(" ... ({len} bytes)") } else { String::new() };
+        format!("first pending message: {}{rest}", printable(&text))
+    }
+}
+
 pub(super) fn run(args: &Args, screen: Screen) -> Outcome {
     let Args { target, .. } = args;
     let (client, active) = (Client::new(&target.server)?, Active::of(target)?);
     let name = args.stream.as_deref().map_or_else(|| only_failing(target, &active), Ok)?;
     let link = pending_link(target, &client, name)?;
+    if let Some(time) = stalls::only_alarm(&link) {
+        explain(&link, "alarm", &format!("alarm: {time}"), &active);
+        return clear_alarm(args, &client, &link, screen);
+    }
     let ruler = Ruler { client: &client, stream: target.stream(&link.path)?, link: &link };
     if ruler.cursor() == ruler.tail() {
         let what = format!("cannot skip in {}: it has no pending message", link.path);
         return Err(Failure::new(Exit::Conflict, what));
     }
     let message = first_pending(&ruler)?;
-    explain(&link, &message, &active);
+    explain(&link, "message", &message.preview(), &active);
     confirm::require(&format!("skip 1 message of {}?", printable(&link.path)), args.yes)?;
-    let cursor = SeekCursor {
-        stream: link.path.clone(),
-        offset: Some(message.next_offset.to_string()),
-        record: None,
-        expected_offset: Some(link.acked_offset.clone()),
-        incarnation: link.incarnation.clone(),
-    };
-    move_cursors(target, &[cursor])?;
+    move_cursors(target, &[move_unless_changed(&link, message.next_offset.to_string())])?;
     say(format_args!("skipped 1 message of {}", printable(&link.path)));
     let fields = [
         ("stream", link.path.as_str().into()),
@@ -92,6 +99,32 @@ pub(super) fn run(args: &Args, screen: Screen) -> Outcome {
         ("next_offset", message.next_offset.to_string().into()),
     ];
     screen.record(&fields, args.json)
+}
+
+fn clear_alarm(args: &Args, client: &Client, link: &LinkedStream, screen: Screen) -> Outcome {
+    let (target, stream) = (&args.target, printable(&link.path));
+    confirm::require(&format!("clear the alarm of {stream}?"), args.yes)?;
+    // A worker that handles the alarm moves no cursor, so the seek would not notice it.
+    if pending_link(target, client, &link.path)?.alarm_at_ms != link.alarm_at_ms {
+        let what = format!("cannot clear the alarm of {}: it has changed meanwhile", link.path);
+        return Err(Failure::new(Exit::Conflict, what));
+    }
+    let unmoved = move_unless_changed(link, link.acked_offset.clone());
+    move_cursors(target, &[SeekCursor { alarm_at_ms: AlarmChange::Clear.member(), ..unmoved }])?;
+    say(format_args!("cleared the alarm of {stream}"));
+    let alarm = (member!(LinkedStream.alarm_at_ms), link.alarm_at_ms.flatten().into());
+    screen.record(&[("stream", link.path.as_str().into()), alarm], args.json)
+}
+
+/// A seek to `offset` that fails unless the stream and its cursor are still those of `link`.
+fn move_unless_changed(link: &LinkedStream, offset: String) -> SeekCursor {
+    SeekCursor {
+        stream: link.path.clone(),
+        offset: Some(offset),
+        expected_offset: Some(link.acked_offset.clone()),
+        incarnation: link.incarnation.clone(),
+        ..SeekCursor::default()
+    }
 }
 
 fn only_failing<'a>(target: &Target, active: &'a Active) -> Result<&'a str, Failure> {
@@ -143,24 +176,23 @@ fn first_pending(ruler: &Ruler<'_>) -> Result<Message, Failure> {
     Ok(Message { bytes, offset, next_offset: Offset(next_offset), record })
 }
 
-/// Prints what an operator needs to decide whether the message is to blame.
-fn explain(link: &LinkedStream, message: &Message, active: &Active) {
+/// Prints what an operator needs to decide whether the message or the alarm, which `noun` names, is
+/// to blame.
+fn explain(link: &LinkedStream, noun: &str, preview: &str, active: &Active) {
     say(stalls::describe(link).unwrap_or_else(|| {
         let backlog = stalls::backlog(link).map(|backlog| format!("; {backlog}"));
         format!("{} has not failed{}", printable(&link.path), backlog.unwrap_or_default())
     }));
-    let len = message.bytes.len();
-    let text = String::from_utf8_lossy(&message.bytes[..len.min(SHOWN_BYTES_MAX)]);
-    let rest = if len > SHOWN_BYTES_MAX { format!(" ... ({len} bytes)") } else { String::new() };
-    say(format_args!("  first pending message: {}{rest}", printable(&text)));
-    if !stalls::fails_at(link.attempt) {
-        say("this message has not failed repeatedly, so it may be good");
+    say(format_args!("  {preview}"));
+    if !stalls::fails(link) {
+        say(format_args!("this {noun} has not failed repeatedly, so it may be good"));
     }
     let others = active.failing.iter().filter(|other| other.path != link.path).count();
     let bound = if active.has_more { "at least " } else { "" };
+    let outage = format!("if the cause is an outage, this {noun} is good");
     match others {
         0 if !active.has_more => say("no other stream is failing"),
-        1 => say(format_args!("{bound}1 other stream is failing; {OUTAGE}")),
-        _ => say(format_args!("{bound}{others} other streams are failing; {OUTAGE}")),
+        1 => say(format_args!("{bound}1 other stream is failing; {outage}")),
+        _ => say(format_args!("{bound}{others} other streams are failing; {outage}")),
     }
 }

@@ -87,6 +87,8 @@ struct Wake {
     /// Only webhooks have it.
     callback_url: Option<String>,
     streams: Vec<LinkedStream>,
+    #[serde(default)]
+    alarm_due: bool,
 }
 
 pub(super) fn claim(args: &Claim, screen: Screen) -> Outcome {
@@ -132,6 +134,9 @@ pub(super) fn ack(mut args: Ack, screen: Screen) -> Outcome {
     let AckResult { next_wake, skipped, .. } = response.parse()?;
     for stream in &skipped {
         say(format_args!("skipped {}: it was deleted, replaced or unlinked", printable(stream)));
+    }
+    if wake.alarm_due && !args.extend {
+        say("the stream's alarm stays due; `headwater subscription skip` can clear it");
     }
     let fields = [
         ("acks", count.saturating_sub(skipped.len()).into()),

@@ -21,10 +21,14 @@ fn create_pool(server: &Server) -> Subscription<'_> {
 /// Lets the next stream of the pool fail.
 fn fail(pool: &Subscription<'_>, error: &str) {
     let wake = json(&pool.run("claim", &["--worker=mailer-7"]).ok());
-    let ack = json!({ "lease": wake["lease"], "done": true, "error": error }).to_string();
-    let length = format!("Content-Length: {}\r\n", ack.len());
-    let response = send(pool.0, "POST", &format!("{POOL}/ack"), &length, &ack);
-    assert!(response.starts_with("HTTP/1.1 200"), "{response}");
+    post(pool.0, "ack", &json!({ "lease": wake["lease"], "done": true, "error": error }));
+}
+
+fn post(server: &Server, verb: &str, body: &Value) {
+    let body = body.to_string();
+    let length = format!("Content-Length: {}\r\n", body.len());
+    let response = send(server, "POST", &format!("{POOL}/{verb}"), &length, &body);
+    assert!(response.starts_with("HTTP/1.1 20"), "{response}");
 }
 
 /// Runs a command on a terminal, and confirms its question after `meanwhile`. Returns the exit code
@@ -93,6 +97,68 @@ fn skip_takes_one_message_of_any_content_type_and_counts_the_other_failing_strea
     assert!(pool.run("skip", &["--stream=jobs-10", "--yes"]).stderr.contains("may be good"));
     assert!(pool.run("skip", &["--stream=jobs-10", "--yes"]).fails_with(4).contains("no pending"));
     assert!(pool.run("skip", &["--stream=jobs", "--yes"]).fails_with(4).contains("has no stream"));
+}
+
+#[test]
+fn a_stream_that_its_handler_has_delayed_is_no_candidate_for_a_skip() {
+    let directory = Directory::new();
+    let server = Server::start(&directory, DEMO);
+    let pool = create_pool(&server);
+    server.create_json("demo/jobs-1", r#"["good"]"#);
+    fail(&pool, "Error: first");
+    let wake = json(&pool.run("claim", &[]).ok());
+    post(
+        &server,
+        "ack",
+        &json!({ "lease": wake["lease"], "done": true, "retry_after_ms": 600_000 }),
+    );
+    let shown = pool.run("show", &[]).stderr;
+    assert!(
+        shown.contains("1 stream is delayed by its handler") && !shown.contains("skip"),
+        "{shown}"
+    );
+    assert!(pool.run("skip", &["--yes"]).fails_with(4).contains("no stream of"));
+    let named = pool.run("skip", &["--stream=jobs-1"]).fails_with(2);
+    assert!(
+        named.contains("is delayed by its handler") && named.contains("may be good"),
+        "{named}"
+    );
+
+    server.create_json("demo/jobs-2", r#"["bad"]"#);
+    for _ in 0..2 {
+        fail(&pool, "Error: no such customer");
+    }
+    assert!(pool.run("show", &[]).stderr.contains("skip demo/jobs --stream=jobs-2"));
+    assert_eq!(json(&pool.run("skip", &["--yes", "--json"]).ok())["stream"], "jobs-2");
+}
+
+#[test]
+fn alarms_are_shown_and_skip_clears_one_unless_it_has_changed() {
+    let directory = Directory::new();
+    let server = Server::start(&directory, DEMO);
+    let pool = create_pool(&server);
+    server.create_json("demo/jobs-1", "[1]");
+    let set_alarm = |at_ms: u64| {
+        let cursor = json!({ "stream": "jobs-1", "offset": "now", "alarm_at_ms": at_ms });
+        post(&server, "seek", &json!({ "cursors": [cursor] }));
+    };
+    set_alarm(1_000);
+    for _ in 0..2 {
+        fail(&pool, "Error: no such order");
+    }
+    let shown = json(&pool.run("show", &["--json"]).ok());
+    assert!(shown["alarms"] == 1 && shown["alarm_late_ms"].is_u64(), "{shown}");
+    assert_eq!(pool.streams("alarm_at_ms"), [1_000]);
+    let cause = "jobs-1 has failed 2 times at its alarm of 1970-01-01T00:00:01.000Z";
+    assert!(pool.run("show", &[]).stderr.contains(cause));
+    let unconfirmed = pool.run("skip", &[]).fails_with(2);
+    assert!(unconfirmed.contains(cause) && unconfirmed.contains("no such order"), "{unconfirmed}");
+
+    let (code, output) = confirm_after(&server, "subscription skip demo/jobs", || set_alarm(2_000));
+    assert!(code == Some(4) && output.contains("it has changed meanwhile"), "{output}");
+    let cleared = pool.run("skip", &["--stream=jobs-1", "--yes", "--json"]).ok();
+    assert_eq!(json(&cleared)["alarm_at_ms"], 2_000);
+    assert_eq!(pool.streams("alarm_at_ms"), [Value::Null]);
 }
 
 #[test]

@@ -1,16 +1,18 @@
 //! The encoding of subscriptions, in entries and in images (`docs/format.md`, Entries).
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::{
-    ANNOUNCED, CURSOR_REMOVED, CURSORS_SET, LEASES_BEGUN, LEASES_ENDED, LINKED, PROGRESSED,
-    SHORT_PROGRESSED, SUBSCRIPTION_CREATED, SUBSCRIPTION_DELETED, SUBSCRIPTION_UPDATED, UNLINKED,
-    put_id, put_range, take_array, take_bucket, take_id, take_name, take_range, take_time,
+    ALARMS_SET, ANNOUNCED, CURSOR_REMOVED, CURSORS_SET, LEASES_BEGUN, LEASES_ENDED, LINKED,
+    PROGRESSED, SHORT_PROGRESSED, SUBSCRIPTION_CREATED, SUBSCRIPTION_DELETED, SUBSCRIPTION_UPDATED,
+    UNLINKED, put_id, put_range, take_array, take_bucket, take_id, take_name, take_range,
+    take_time,
 };
 use crate::codec::{Damaged, Decoder, Encoder};
 use crate::entry::{Entry, SubscriptionChange as Change};
 use crate::glob::Glob;
-use crate::ids::{Offset, StreamId, StreamName, SubscriptionName};
+use crate::ids::{Offset, StreamId, StreamName, SubscriptionName, WallTime};
 use crate::values::{
     Definition, Destination, Leases, Progress, Secret, Stall, StreamLease, Subscription,
     SubscriptionConfig, Tail, Wake, WakeEvent, WakeId, WebhookKey,
@@ -21,6 +23,9 @@ use crate::webhook_url::WebhookUrl;
 const WEBHOOK: u8 = 0;
 const PULL_WAKE: u8 = 1;
 const POOL: u8 = 2;
+
+/// In an entry, the time of an alarm that is cleared.
+const NO_ALARM: WallTime = WallTime(0);
 
 pub(super) fn put_entry(e: &mut Encoder, name: &SubscriptionName, change: &Change) {
     fn start<'e>(e: &'e mut Encoder, kind: u8, name: &SubscriptionName) -> &'e mut Encoder {
@@ -56,6 +61,11 @@ pub(super) fn put_entry(e: &mut Encoder, name: &SubscriptionName, change: &Chang
                 e.number(*generation);
             });
         }
+        Change::AlarmsSet(alarms) => {
+            start(e, ALARMS_SET, name).list(alarms.iter(), |e, (id, at)| {
+                put_alarm(e, *id, at.unwrap_or(NO_ALARM));
+            });
+        }
     }
 }
 
@@ -75,12 +85,20 @@ pub(super) fn take_entry(d: &mut Decoder<'_>, kind: u8) -> Result<Entry, Damaged
         ANNOUNCED => Change::Announced(d.collect("tails", take_tail)?),
         LEASES_BEGUN => Change::LeasesBegun(d.collect("leases", take_lease)?),
         LEASES_ENDED => Change::LeasesEnded(d.collect("leases", |d| d.number("generation"))?),
+        ALARMS_SET => Change::AlarmsSet(d.collect("alarms", |d| {
+            take_alarm(d).map(|(id, at)| (id, (at != NO_ALARM).then_some(at)))
+        })?),
         _ => return Err(Damaged { what: "entry kind" }),
     };
     Ok(Entry::Subscription(name, Box::new(change)))
 }
 
-pub(crate) fn put_subscription(e: &mut Encoder, id: &str, subscription: &Subscription) {
+pub(crate) fn put_subscription(
+    e: &mut Encoder,
+    id: &str,
+    subscription: &Subscription,
+    has_alarms: bool,
+) {
     put_definition(e.text(id), &subscription.definition);
     e.list(subscription.explicit.iter(), put_name);
     e.list(subscription.cursors.iter(), |e, (id, at)| put_cursor(e, *id, *at));
@@ -88,12 +106,16 @@ pub(crate) fn put_subscription(e: &mut Encoder, id: &str, subscription: &Subscri
     e.list(subscription.announced.iter(), put_tail);
     if subscription.definition.config.is_pool() {
         e.list(subscription.leases.all(), put_lease);
+        if has_alarms {
+            e.list(subscription.alarms.iter(), |e, (id, at)| put_alarm(e, *id, *at));
+        }
     }
 }
 
 pub(crate) fn take_subscription(
     d: &mut Decoder<'_>,
     has_short_progress: bool,
+    has_alarms: bool,
 ) -> Result<(String, Subscription), Damaged> {
     let id = d.text("subscription id")?.to_owned();
     let mut subscription = Subscription {
@@ -103,9 +125,13 @@ pub(crate) fn take_subscription(
         progress: if has_short_progress { take_short_progress(d)? } else { take_progress(d)? },
         announced: d.collect("tails", take_tail)?,
         leases: Leases::default(),
+        alarms: BTreeMap::new(),
     };
     if subscription.definition.config.is_pool() {
         d.list("leases", |d| take_lease(d).map(|lease| subscription.leases.insert(lease)))?;
+        if has_alarms {
+            subscription.alarms = d.collect("alarms", take_alarm)?;
+        }
     }
     Ok((id, subscription))
 }
@@ -250,6 +276,15 @@ fn put_cursor(e: &mut Encoder, stream: StreamId, offset: Offset) {
 
 fn take_cursor(d: &mut Decoder<'_>) -> Result<(StreamId, Offset), Damaged> {
     Ok((take_id(d)?, Offset(d.number("cursor")?)))
+}
+
+fn put_alarm(e: &mut Encoder, stream: StreamId, at: WallTime) {
+    put_id(e, stream);
+    e.number(at.0);
+}
+
+fn take_alarm(d: &mut Decoder<'_>) -> Result<(StreamId, WallTime), Damaged> {
+    Ok((take_id(d)?, WallTime(d.number("alarm")?)))
 }
 
 fn put_name(e: &mut Encoder, name: &StreamName) {

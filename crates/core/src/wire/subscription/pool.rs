@@ -8,7 +8,7 @@ use super::{STREAMS_MAX, SubscriptionBody, invalid, list};
 use crate::ids::SubscriptionName;
 use crate::invalid::Invalid;
 use crate::refusal::Refusal;
-use crate::subscription::{Ack, Fence, PoolClaim, TurnFailure};
+use crate::subscription::{Ack, AlarmChange, Fence, PoolClaim, TurnFailure};
 use crate::wire::lease;
 
 /// The most wakes in the response to one claim.
@@ -24,6 +24,8 @@ pub struct WakeBodies {
     pub acks: Vec<Ack>,
     /// The member `incarnation` of all their offsets, in order.
     pub incarnations: Vec<Option<String>>,
+    /// The member `alarm_at_ms` of all offsets of an ack, in order.
+    pub alarms: Vec<AlarmChange>,
     /// Whether the body has the member `wakes`, and so gets a result for each.
     pub is_list: bool,
     /// The member `claim` of an ack.
@@ -94,10 +96,14 @@ impl SubscriptionBody<'_> {
             let detail = format!("with wakes, the member {member} belongs in each wake");
             return Err(invalid(detail).into());
         }
+        if is_list {
+            self.refuse_misplaced_alarm("acks")?;
+        }
         let wakes = listed.as_deref().unwrap_or(std::slice::from_ref(self));
         let mut bodies = WakeBodies {
             acks: Vec::with_capacity(wakes.len()),
             incarnations: Vec::with_capacity(wakes.len()),
+            alarms: Vec::with_capacity(wakes.len()),
             is_list,
             claim: None,
         };
@@ -113,6 +119,7 @@ impl SubscriptionBody<'_> {
             }
             bodies.acks.push(ack);
             bodies.incarnations.extend(incarnations);
+            bodies.alarms.extend(wake.alarms()?);
         }
         Ok(bodies)
     }

@@ -11,6 +11,7 @@ use crate::subscription::SeekCursor;
 impl SubscriptionBody<'_> {
     /// The member `cursors` of a seek.
     pub fn cursors(&self) -> Result<Vec<SeekCursor>, Invalid> {
+        self.refuse_misplaced_alarm("cursors")?;
         let cursors = self.required("cursors", "a list of 1 to 1000 objects", |value| {
             list(value, |item| self.nested(item)).filter(|cursors| !cursors.is_empty())
         })?;
@@ -29,7 +30,7 @@ impl SubscriptionBody<'_> {
             _ => return Err(invalid("each cursor needs either an offset or a record")),
         };
         let expected = self.if_present("expected_offset", Self::expected_offset)?;
-        Ok(SeekCursor { name, to, expected })
+        Ok(SeekCursor { name, to, expected, alarm: self.alarm()? })
     }
 
     fn expected_offset(&self) -> Result<Offset, Invalid> {

@@ -154,6 +154,9 @@ pub(crate) async fn list_buckets(
     let steps = owner.clock_steps().await?;
     let rows = found.iter().map(|(id, metadata)| Bucket {
         subscriptions: Some(metadata.subscriptions).filter(|count| *count > 0),
+        failing_streams: (metadata.subscriptions > 0)
+            .then(|| owner.engine.subscriptions.failing_streams(id))
+            .filter(|count| *count > 0),
         ..entry(id, metadata, &steps)
     });
     let mut buckets: Vec<_> = rows.collect();
@@ -171,6 +174,7 @@ fn entry(bucket: &BucketId, metadata: &BucketMetadata, steps: &[ClockStep]) -> B
         created_at_ms: wall_at(steps, metadata.created_at).0,
         retention_rule: metadata.default_rule.non_empty().map(|rule| rule.to_string()),
         subscriptions: None,
+        failing_streams: None,
         bytes: None,
     }
 }

@@ -16,6 +16,8 @@ mod unsent;
 pub(crate) mod update;
 pub(crate) mod worker;
 
+use std::sync::Arc;
+
 use headwater_core::glob::Glob;
 use headwater_core::ids::{StreamName, SubscriptionName};
 use headwater_core::refusal::Refusal;
@@ -29,6 +31,7 @@ use self::access::check_streams;
 use self::permissions::SubscriberPermissions;
 use crate::api::Call;
 use crate::http::bodies::SizeLimit;
+use crate::http::response::blocking;
 use crate::http::{Failure, HandlerResult, Head, respond};
 use crate::node::OwnerHandle;
 
@@ -107,6 +110,13 @@ async fn read_body<T>(
 /// Whether the subscription exists and is a pool. That may not be durable.
 fn is_pool(owner: &OwnerHandle, name: &SubscriptionName) -> bool {
     owner.engine.subscriptions.with(name, |found| found.definition.config.is_pool()) == Ok(true)
+}
+
+/// Raises the stored format for the first alarm. While an older node runs, the engine goes on
+/// refusing alarms instead.
+async fn allow_alarms(owner: &OwnerHandle) -> Result<(), Failure> {
+    let engine = Arc::clone(&owner.engine);
+    blocking::blocking(move || engine.allow_alarms()).await
 }
 
 /// Returns a refusal only when the state behind it is durable.

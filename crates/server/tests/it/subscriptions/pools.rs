@@ -1,6 +1,8 @@
 //! Pools (`protocol.md` §25.9). This file has what their tests share.
 
 mod ack_claims;
+mod alarm_requests;
+mod alarms;
 mod claims;
 mod creation;
 mod credentials;
@@ -114,6 +116,26 @@ fn ack(wake: &Value, at: Option<u64>, done: bool) -> Request {
 /// An ack with these bodies that also claims.
 fn ack_and_claim(bodies: &[Value], limit: usize) -> Request {
     SUB.post("ack", &json!({ "wakes": bodies, "claim": { "worker": "next", "limit": limit } }))
+}
+
+/// The body of an ack that also has `alarm_at_ms`.
+fn alarm_body(wake: &Value, at: u64, alarm: impl Into<Value>, done: bool) -> Value {
+    let mut body = ack_body(wake, Some(at), done);
+    body["acks"][0]["alarm_at_ms"] = alarm.into();
+    body
+}
+
+/// Ends a wake, and sets or clears its alarm. Returns `next_wake`.
+#[track_caller]
+fn finish_with_alarm(server: &Headwater, wake: &Value, at: u64, alarm: u64) -> bool {
+    let ack = SUB.post("ack", &alarm_body(wake, at, alarm, true));
+    server.send(ack).expect(200).value()["next_wake"] == true
+}
+
+/// A seek to the tail of a stream that sets or clears its alarm.
+fn seek_alarm(stream: &str, alarm: impl Into<Value>) -> Request {
+    let cursor = json!({ "stream": stream, "offset": "now", "alarm_at_ms": alarm.into() });
+    SUB.post("seek", &json!({ "cursors": [cursor] }))
 }
 
 fn heartbeat(wake: &Value) -> Request {

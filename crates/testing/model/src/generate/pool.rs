@@ -20,8 +20,22 @@ pub fn claim(scope: &Scope, id: &str, worker: &str, limit: u64) -> Ask {
 /// The ack of a worker that has processed a wake completely.
 pub fn complete_ack(wake: &Value) -> Value {
     let link = &wake["streams"][0];
-    let ack = json!({ "stream": link["path"], "offset": link["tail_offset"] });
+    let mut ack = json!({ "stream": link["path"], "offset": link["tail_offset"] });
+    if wake["alarm_due"] == true {
+        ack["alarm_at_ms"] = 0.into();
+    }
     json!({ "lease": wake["lease"], "acks": [ack], "done": true })
+}
+
+/// A value for `alarm_at_ms`. It sets an alarm in the past or the future, clears or keeps one, or
+/// is invalid.
+pub(super) fn alarm(rng: &mut Rng<'_>, Model { now, .. }: &Model) -> Value {
+    match rng.below(20) {
+        0 => json!(1_u64 << 53),
+        1..3 => json!(0),
+        3..5 => Value::Null,
+        _ => json!(rng.pick(&[now - 500, *now, now + 300, now + 2_000, (1 << 53) - 1])),
+    }
 }
 
 /// A request that only a pool takes, or one that replaces a leased stream.
@@ -112,6 +126,9 @@ fn ack(rng: &mut Rng<'_>, model: &Model, scope: &Scope, wake: &Value) -> Value {
     }
     let stream = model.streams.get(&stream_of(scope, wake));
     let ack = &mut body["acks"][0];
+    if rng.one_in(3) {
+        ack["alarm_at_ms"] = alarm(rng, model);
+    }
     match rng.below(25) {
         0 => ack["stream"] = scope.key(rng.pick(&STREAMS)).1.into(),
         1..6 => ack["offset"] = place(rng, stream).into(),

@@ -50,6 +50,9 @@ pub(super) fn ask(rng: &mut Rng<'_>, model: &Model, scope: &Scope) -> Ask {
             if let Some(found) = model.streams.get(&stream).filter(|_| rng.one_in(4)) {
                 position["expected_offset"] = offset(rng.pick(&found.boundaries())).into();
             }
+            if found.is_pool() && rng.one_in(2) {
+                position["alarm_at_ms"] = pool::alarm(rng, model);
+            }
             let other = Some(scope.key("s1").1).filter(|it| *it != stream.1 && rng.one_in(3));
             let other = other.map(|name| json!({ "stream": name, "offset": "oldest" }));
             post(

@@ -9,6 +9,7 @@ use super::{EPOCH_MS, Key, Live, Model, Stream, live, offset};
 use crate::ask::{ANY, Ask, Expect, UNCHECKED};
 use crate::json::elements;
 
+mod alarms;
 mod delivery;
 mod expiries;
 mod pool;
@@ -58,7 +59,7 @@ impl Subscription {
         self.config["wake_stream"].as_str()
     }
 
-    /// Whether messages wait for a worker.
+    /// Whether messages or a due alarm wait for a worker.
     pub fn has_pending(&self) -> bool {
         !self.pending.is_empty()
     }
@@ -83,7 +84,7 @@ impl Subscription {
         pending.retain(|name, stream| {
             let ignores_end = self.wake_stream().is_some() && stream.secondary.end == stream.tail();
             let end = if ignores_end { stream.secondary.start } else { stream.tail() };
-            self.links(name) && self.cursor(stream) < end
+            self.links(name) && (self.cursor(stream) < end || self.pool.alarms.is_due(stream.id))
         });
         pending
     }
@@ -134,7 +135,7 @@ impl Subscription {
     }
 
     /// Its entry in the listing.
-    fn entry(&self, id: &str, now: u64) -> Value {
+    fn entry(&self, id: &str, live: &Live<'_>, now: u64) -> Value {
         let config = &self.config;
         let is_failed = self.has_pending() && (self.failures > 0 || self.stalls >= 2);
         let status = match (self.paused, is_failed) {
@@ -167,6 +168,7 @@ impl Subscription {
         });
         if self.is_pool() {
             self.describe_pool(&mut entry, now);
+            self.pool.alarms.describe(&mut entry, live);
         }
         entry
     }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use headwater_core::ids::{NodeTime, Offset, StreamId, StreamName};
 use headwater_core::refusal::Refusal;
-use headwater_core::subscription::{LinkStart, Position, Update};
+use headwater_core::subscription::{AlarmChange, LinkStart, Position, Update};
 use headwater_core::values::{Definition, Secret, Subscription};
 use headwater_core::wire::subscription::SubscriptionBody;
 use headwater_engine::{DurableResult, EngineError};
@@ -26,7 +26,8 @@ impl Term {
         self.follow()?;
         let (pattern, ttl_ms) = (format!("{PREFIX}*"), *self.rng.pick(&LEASE_TTLS_MS));
         let body = json!({"type": "pool", "pattern": pattern, "lease_ttl_ms": ttl_ms}).to_string();
-        let config = SubscriptionBody::parse(&bucket(), body.as_bytes()).expect("a legal body");
+        let bucket = bucket();
+        let config = SubscriptionBody::parse(&bucket, body.as_bytes()).expect("a legal body");
         let config = config.config().expect("a legal pool");
         let (created_at, secret, server_url) = (NodeTime(0), Secret([0; 32]), String::new());
         let definition = Arc::new(Definition { config, created_at, secret, server_url });
@@ -52,7 +53,10 @@ impl Term {
             2 => self.update(Update { lease_ttl_ms: Some(ttl_ms), ..unchanged }),
             3 => {
                 let deleted = self.engine.subscriptions.delete(&pool_name(), None);
-                self.check_change_of_pool("delete", deleted, |term, _| term.acked.clear())
+                self.check_change_of_pool("delete", deleted, |term, _| {
+                    term.acked.clear();
+                    term.alarms.clear();
+                })
             }
             4..7 => self.link(&name),
             _ if !self.stored.is_linked(&name) => self.link(&name),
@@ -85,6 +89,7 @@ impl Term {
             let tail = term.stored.tails.get(name).filter(|_| !name.local().starts_with(PREFIX));
             let Some(tail) = tail else { return };
             term.acked.remove(&tail.stream);
+            term.alarms.remove(&tail.stream);
             if term.stored.lease_on(name).is_some() {
                 term.count("change: a leased stream is unlinked");
             }
@@ -96,10 +101,12 @@ impl Term {
         let retained = self.first_cursor(name).map_or(0, |(_, offset)| offset.0);
         let message = self.rng.below((tail.offset.0 - retained) / MESSAGE_BYTES + 1);
         let offset = Offset(retained + message * MESSAGE_BYTES);
-        let positions = vec![self.position(name, offset)];
+        let alarm = if self.are_alarms_allowed { self.pick_alarm() } else { AlarmChange::Keep };
+        let positions = vec![Position { alarm, ..self.position(name, offset) }];
         let moved = self.engine.subscriptions.seek(&pool_name(), positions, None);
         self.check_change_of_pool("seek", moved, |term, allowed| {
             term.acked.insert(tail.stream, offset);
+            term.expect_alarm(tail.stream, alarm);
             if let Some(lease) = term.stored.lease_on(name) {
                 allowed.ends.insert(lease.generation, End::Released);
                 term.count("change: a seek ends a lease");

@@ -21,6 +21,7 @@ pub(super) struct Wake {
     pub(super) fence: Fence,
     pub(super) stream: StreamName,
     pub(super) tail: Offset,
+    pub(super) is_alarm_due: bool,
     /// The term of its claim.
     pub(super) term: usize,
 }

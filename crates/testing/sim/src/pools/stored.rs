@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use headwater_core::entry::{Entry, SubscriptionChange};
-use headwater_core::ids::{BucketId, Offset, StreamId, StreamName, SubscriptionName};
+use headwater_core::ids::{BucketId, Offset, StreamId, StreamName, SubscriptionName, WallTime};
 use headwater_core::state::Stream;
 use headwater_core::values::{LeaseName, StreamLease, Subscription, Tail};
 use headwater_engine::Engine;
@@ -27,10 +27,11 @@ pub(super) struct Stored {
 pub(super) struct Pool {
     pub(super) ttl_ms: u64,
     pub(super) is_paused: bool,
-    /// That of the newest lease.
+    /// The generation of the newest lease.
     pub(super) generation: u64,
     explicit: BTreeSet<StreamName>,
     cursors: BTreeMap<StreamId, Offset>,
+    alarms: BTreeMap<StreamId, WallTime>,
     leases: BTreeMap<u64, StreamLease>,
 }
 
@@ -97,9 +98,18 @@ impl Stored {
         self.pool.as_ref()?.cursors.get(&id).copied()
     }
 
-    /// Those of the streams that exist.
+    /// The cursors of the streams that exist.
     pub(super) fn cursors(&self) -> BTreeMap<StreamId, Offset> {
         self.tails.values().filter_map(|it| Some((it.stream, self.cursor(it.stream)?))).collect()
+    }
+
+    pub(super) fn alarm(&self, id: StreamId) -> Option<WallTime> {
+        self.pool.as_ref()?.alarms.get(&id).copied()
+    }
+
+    /// The alarms of the streams that exist.
+    pub(super) fn alarms(&self) -> BTreeMap<StreamId, WallTime> {
+        self.tails.values().filter_map(|it| Some((it.stream, self.alarm(it.stream)?))).collect()
     }
 
     pub(super) fn is_linked(&self, name: &StreamName) -> bool {
@@ -107,14 +117,20 @@ impl Stored {
         self.pool.as_ref().is_some_and(links)
     }
 
-    pub(super) fn is_pending(&self, id: StreamId) -> bool {
+    pub(super) fn has_messages(&self, id: StreamId) -> bool {
         let cursor = self.cursor(id).unwrap_or_default();
         self.tail_of(id).is_some_and(|tail| self.is_linked(&tail.name) && tail.offset > cursor)
     }
 
+    pub(super) fn is_pending(&self, id: StreamId, now: WallTime) -> bool {
+        let is_due = self.tail_of(id).and(self.alarm(id)).is_some_and(|at| at <= now);
+        is_due || self.has_messages(id)
+    }
+
     /// Whether a stream is pending, and its name has no lease.
-    pub(super) fn needs_lease(&self, id: StreamId) -> bool {
-        self.is_pending(id) && self.tail_of(id).is_some_and(|it| self.lease_on(&it.name).is_none())
+    pub(super) fn needs_lease(&self, id: StreamId, now: WallTime) -> bool {
+        self.is_pending(id, now)
+            && self.tail_of(id).is_some_and(|it| self.lease_on(&it.name).is_none())
     }
 
     pub(super) fn leases(&self) -> impl Iterator<Item = &StreamLease> {
@@ -139,6 +155,7 @@ impl Pool {
             generation: stored.progress.generation,
             explicit: stored.explicit.clone(),
             cursors: stored.cursors.clone(),
+            alarms: stored.alarms.clone(),
             leases: stored.leases.all().map(|lease| (lease.generation, lease.clone())).collect(),
         }
     }
@@ -150,7 +167,17 @@ impl Pool {
             SubscriptionChange::Linked(names) => self.explicit.extend(names.iter().cloned()),
             SubscriptionChange::Unlinked(name) => self.explicit.retain(|it| it != name),
             SubscriptionChange::CursorsSet(cursors) => self.cursors.extend(cursors.iter().copied()),
-            SubscriptionChange::CursorRemoved(id) => self.cursors.retain(|it, _| it != id),
+            SubscriptionChange::CursorRemoved(id) => {
+                self.cursors.remove(id);
+                self.alarms.remove(id);
+            }
+            SubscriptionChange::AlarmsSet(alarms) => {
+                for (id, at) in alarms {
+                    self.alarms.remove(id);
+                    self.alarms.extend(at.map(|at| (*id, at)));
+                    self.cursors.entry(*id).or_default();
+                }
+            }
             SubscriptionChange::LeasesBegun(leases) => {
                 self.generation = leases.last().map_or(self.generation, |it| it.generation);
                 self.leases.extend(leases.iter().map(|lease| (lease.generation, lease.clone())));

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use headwater_core::command::Logged;
 use headwater_core::entry::{Entry, SubscriptionChange};
-use headwater_core::ids::{NodeTime, Offset, StreamId};
+use headwater_core::ids::{NodeTime, Offset, StreamId, WallTime};
 use headwater_core::refusal::Refusal;
 use headwater_core::values::{LeaseName, StreamLease};
 use headwater_engine::{Durable, Engine, EngineError};
@@ -37,7 +37,14 @@ pub(crate) struct Term {
     pub(super) deadlines: BTreeMap<u64, NodeTime>,
     /// The cursors, as the accepted requests have set them.
     pub(super) acked: BTreeMap<StreamId, Offset>,
+    /// The same for the alarms.
+    pub(super) alarms: BTreeMap<StreamId, WallTime>,
+    pub(super) are_alarms_allowed: bool,
+    /// The generations of the leases that have cleared or postponed a due alarm.
+    pub(super) handled_alarms: BTreeSet<u64>,
     pub(super) stalls: BTreeMap<StreamId, u64>,
+    /// The streams that may have fewer stalls than `stalls` says.
+    pub(super) doubtful_stalls: BTreeSet<StreamId>,
     /// Until when streams must not get a lease, because their workers have asked for a delay.
     pub(super) asked_delays: BTreeMap<StreamId, NodeTime>,
     /// The streams that are certainly ready, each with those that have got a lease before it.
@@ -62,7 +69,7 @@ pub(super) struct Allowed {
 pub(super) enum End {
     /// It is no stall.
     Released,
-    /// It is a stall unless the cursor has moved.
+    /// It is a stall unless the turn has made progress.
     Done,
     /// It is a stall, after which the worker may have asked for a delay of some milliseconds.
     Failed(Option<u64>),
@@ -117,9 +124,13 @@ impl Term {
             no,
             deadlines: stored.leases().map(|it| (it.generation, now.plus(it.ttl_ms))).collect(),
             acked: stored.cursors(),
+            alarms: stored.alarms(),
+            are_alarms_allowed: false,
+            handled_alarms: BTreeSet::new(),
             stored,
             version,
             stalls: BTreeMap::new(),
+            doubtful_stalls: BTreeSet::new(),
             asked_delays: BTreeMap::new(),
             ready: BTreeMap::new(),
             replies: Vec::new(),
@@ -167,7 +178,7 @@ impl Term {
         for id in self.stored.tails.values().map(|tail| tail.stream).filter(|_| is_complete) {
             let may_be_delayed = self.stalls.get(&id) >= Some(&STALLS_DELAYED)
                 || self.asked_delays.contains_key(&id);
-            if self.stored.needs_lease(id) && !may_be_delayed {
+            if self.stored.needs_lease(id, self.wall()) && !may_be_delayed {
                 self.ready.entry(id).or_default();
             }
         }
@@ -204,12 +215,15 @@ impl Term {
                 self.version = self.history.borrow_mut().add(self.no, &self.stored);
             }
         }
-        let stored = &self.stored;
-        self.ready.retain(|id, _| stored.needs_lease(*id));
+        self.doubt_stalls();
+        let (stored, now) = (&self.stored, self.wall());
+        self.ready.retain(|id, _| stored.needs_lease(*id, now));
+        self.alarms.retain(|id, _| stored.tail_of(*id).is_some());
         self.acked.retain(|id, _| stored.tail_of(*id).is_some());
         if !groups.is_empty() {
             equal("the state of the engine", &Stored::of(&self.engine), stored)?;
         }
+        equal("the alarms", &stored.alarms(), &self.alarms)?;
         equal("the cursors", &stored.cursors(), &self.acked)
     }
 
@@ -220,7 +234,7 @@ impl Term {
                 self.trace.comment(format_args!("  {change:?}"));
                 self.check_change(change, allowed)?
             }
-            Entry::Trimmed { id, offset, .. } if self.stored.is_pending(*id) => {
+            Entry::Trimmed { id, offset, .. } if self.stored.has_messages(*id) => {
                 if Some(*offset) > self.stored.cursor(*id) {
                     self.count("log: pending messages are trimmed");
                 }
@@ -255,11 +269,19 @@ impl Term {
             SubscriptionChange::CursorsSet(cursors) => {
                 self.stalls.retain(|id, _| cursors.iter().all(|(moved, _)| moved != id));
             }
+            SubscriptionChange::AlarmsSet(alarms) => {
+                for (id, at) in alarms {
+                    self.note_alarm_set(*id, *at);
+                }
+            }
             SubscriptionChange::CursorRemoved(id) => {
                 self.stalls.remove(id);
                 return Ok(self.stored.tail_of(*id).is_none());
             }
-            SubscriptionChange::Deleted => self.stalls.clear(),
+            SubscriptionChange::Deleted => {
+                self.stalls.clear();
+                self.handled_alarms.clear();
+            }
             _ => {}
         }
         Ok(false)
@@ -273,9 +295,9 @@ impl Term {
         let is_new = stored.pool.as_ref().is_some_and(|pool| {
             !pool.is_paused && lease.generation > pool.generation && lease.ttl_ms == pool.ttl_ms
         });
-        let is_current =
-            stored.tail_of(id) == Some(&lease.tail) && stored.cursor(id) == lease.acked;
-        if !(is_new && is_current && stored.is_pending(id)) {
+        let is_current = stored.tail_of(id) == Some(&lease.tail)
+            && stored.cursor(id).unwrap_or_default() == lease.acked.unwrap_or_default();
+        if !(is_new && is_current && self.is_pending(id)) {
             return violation!("{lease:?} begins in {stored:?}");
         }
         if self.asked_delays.remove(&id).is_some_and(|until| lease.since < until) {
@@ -307,16 +329,20 @@ impl Term {
             }
         };
         let id = lease.tail.stream;
-        let (is_pending, cursor) = (self.stored.is_pending(id), self.stored.cursor(id));
-        let has_moved = cursor != lease.acked;
-        if is_pending && end != End::Released && !(end == End::Done && has_moved) {
+        let (is_pending, cursor) = (self.is_pending(id), self.stored.cursor(id));
+        let has_moved = cursor.unwrap_or_default() != lease.acked.unwrap_or_default();
+        let has_progress = has_moved || self.handled_alarms.contains(&generation);
+        if is_pending && end != End::Released && !(end == End::Done && has_progress) {
             *self.stalls.entry(id).or_default() += 1;
         }
         if let End::Failed(Some(ms)) = end
             && is_pending
         {
             self.count("ack: a worker asks for a delay");
-            self.asked_delays.insert(id, now.plus(ms));
+            // A message ends the delay of an alarm.
+            let is_of_alarm = self.stored.alarm(id).is_some_and(|at| at <= self.wall())
+                && cursor >= Some(lease.tail.offset);
+            self.asked_delays.insert(id, if is_of_alarm { now } else { now.plus(ms) });
         }
         if is_pending && has_moved && cursor < Some(lease.tail.offset) {
             match allowed.ends.get(&generation) {
@@ -326,7 +352,7 @@ impl Term {
             }
         }
         let successor = self.stored.tails.get(&lease.tail.name).filter(|it| it.stream != id);
-        if successor.is_some_and(|it| self.stored.is_pending(it.stream)) {
+        if successor.is_some_and(|it| self.is_pending(it.stream)) {
             self.count("log: a new stream has waited for the lease of its name");
         }
         Ok(())

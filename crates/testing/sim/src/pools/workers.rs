@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use headwater_core::ids::Offset;
 use headwater_core::refusal::{Refusal, SubscriptionRefusal};
-use headwater_core::subscription::{Ack, PoolClaim, Position, TurnFailure, Update};
+use headwater_core::subscription::{Ack, AlarmChange, PoolClaim, Position, TurnFailure, Update};
 use headwater_core::values::Tail;
 use headwater_engine::{AckedLeases, Acknowledged, Durable, DurableResult, PoolWake};
 
@@ -38,6 +38,8 @@ enum Verdict {
     Skipped,
     Invalid,
     Fenced,
+    /// It sets an alarm before the format allows that.
+    TooEarly,
 }
 
 impl Verdict {
@@ -46,6 +48,7 @@ impl Verdict {
             Ok(accepted) if accepted.skipped.is_empty() => Self::Accepted,
             Ok(_) => Self::Skipped,
             Err(refusal) if *refusal == SubscriptionRefusal::Fenced.into() => Self::Fenced,
+            Err(refusal) if *refusal == SubscriptionRefusal::OlderNode.into() => Self::TooEarly,
             Err(_) => Self::Invalid,
         }
     }
@@ -84,12 +87,13 @@ impl Term {
         }
         let wakes = std::mem::take(&mut self.history.borrow_mut().wakes);
         for wake in wakes {
-            let ack = self.ack_of(&wake, Some(wake.tail), true);
+            let alarm = if wake.is_alarm_due { AlarmChange::Clear } else { AlarmChange::Keep };
+            let ack = self.ack_of(&wake, Some(wake.tail), alarm, true);
             self.acknowledge(Verb::Ack, &[wake], &[ack])?;
         }
         self.claim()?;
-        let has_pending = self.stored.tails.values().any(|it| self.stored.is_pending(it.stream));
-        Ok(!has_pending && !self.has_leases() && self.replies.is_empty())
+        let has_pending = self.stored.tails.values().any(|it| self.is_pending(it.stream));
+        Ok(!has_pending && !self.awaits_alarm() && !self.has_leases() && self.replies.is_empty())
     }
 
     fn claim(&mut self) -> Check {
@@ -131,7 +135,7 @@ impl Term {
     }
 
     /// Checks the wakes of a claim against the log, which was checked already.
-    fn check_wakes(&self, before: &BeforeClaim, wakes: Vec<PoolWake>) -> Check<Vec<Wake>> {
+    fn check_wakes(&mut self, before: &BeforeClaim, wakes: Vec<PoolWake>) -> Check<Vec<Wake>> {
         let BeforeClaim { claim, generation, fewest } = before;
         let begun = self.stored.leases().filter(|lease| lease.generation > *generation).count();
         if wakes.len() != begun || !(*fewest..=claim.limit).contains(&begun) {
@@ -140,22 +144,54 @@ impl Term {
         wakes.into_iter().map(|wake| self.check_wake(wake)).collect()
     }
 
-    fn check_wake(&self, got: PoolWake) -> Check<Wake> {
+    fn check_wake(&mut self, got: PoolWake) -> Check<Wake> {
         let (Some(lease), [link]) = (self.stored.running(&got.lease), &got.wake.links[..]) else {
             return violation!("{got:?} is not a lease of the log");
         };
         let Tail { name, stream, offset } = &lease.tail;
+        if self.doubtful_stalls.remove(stream) {
+            self.stalls
+                .entry(*stream)
+                .and_modify(|it| *it = got.attempt.saturating_sub(1).min(*it));
+        }
         let attempt = self.stalls.get(stream).copied().unwrap_or(0) + 1;
+        let alarm = self.stored.alarm(*stream).map(|at| (at, at <= self.wall()));
+        equal("the alarm of a wake", &got.alarm.map(|it| (it.at, it.is_due)), &alarm)?;
+        let is_alarm_due = alarm.is_some_and(|(_, is_due)| is_due);
+        if !link.has_pending() {
+            self.count("claim: only an alarm is due");
+        }
         equal(
             "a wake",
-            &(&link.name, link.stream, link.acked, link.tail, &got.wake.fence, got.attempt),
-            &(name, Some(*stream), lease.acked, *offset, &lease.fence(), attempt),
+            &(
+                &link.name,
+                link.stream,
+                link.acked.unwrap_or_default(),
+                link.tail,
+                &got.wake.fence,
+                got.attempt,
+            ),
+            &(
+                name,
+                Some(*stream),
+                lease.acked.unwrap_or_default(),
+                *offset,
+                &lease.fence(),
+                attempt,
+            ),
         )?;
         if attempt > 2 {
             self.count("claim: a stream after its delay");
         }
         let (stream, tail) = (name.clone(), *offset);
-        Ok(Wake { lease: got.lease, fence: got.wake.fence, stream, tail, term: self.no })
+        Ok(Wake {
+            lease: got.lease,
+            fence: got.wake.fence,
+            stream,
+            tail,
+            is_alarm_due,
+            term: self.no,
+        })
     }
 
     fn use_wakes(&mut self, verb: Verb) -> Check {
@@ -172,7 +208,8 @@ impl Term {
             let done = verb == Verb::Release || (verb == Verb::Ack && !self.rng.one_in(3));
             let error = self.rng.one_in(4).then_some("Error: the handler has failed");
             let failure = TurnFailure::new(error, self.rng.one_in(6).then_some(RETRY_AFTER_MS));
-            let ack = self.ack_of(wake, offset.filter(|_| verb == Verb::Ack), done);
+            let alarm = self.pick_alarm();
+            let ack = self.ack_of(wake, offset.filter(|_| verb == Verb::Ack), alarm, done);
             acks.push(Ack { failure: failure.filter(|_| done && verb == Verb::Ack), ..ack });
             if self.stored.running(&wake.lease).is_none() && !self.rng.one_in(3) {
                 self.history.borrow_mut().wakes.retain(|it| it.lease != wake.lease);
@@ -181,19 +218,29 @@ impl Term {
         if wakes.is_empty() { self.claim() } else { self.acknowledge(verb, &wakes, &acks) }
     }
 
-    fn ack_of(&self, wake: &Wake, offset: Option<Offset>, done: bool) -> Ack<Position> {
-        let offsets = offset.map(|offset| self.position(&wake.stream, offset));
+    fn ack_of(
+        &self,
+        wake: &Wake,
+        offset: Option<Offset>,
+        alarm: AlarmChange,
+        done: bool,
+    ) -> Ack<Position> {
+        let offsets =
+            offset.map(|offset| Position { alarm, ..self.position(&wake.stream, offset) });
         Ack::new(wake.fence.clone(), offsets.into_iter().collect(), done)
     }
 
     fn expect(&self, wake: &Wake, ack: &Ack<Position>) -> Verdict {
         let Some(lease) = self.stored.running(&wake.lease) else { return Verdict::Fenced };
-        let Some(Position { offset, .. }) = ack.offsets.first() else { return Verdict::Accepted };
+        let Some(position @ Position { offset, .. }) = ack.offsets.first() else {
+            return Verdict::Accepted;
+        };
         let cursor = self.stored.cursor(lease.tail.stream).unwrap_or_default();
         match self.stored.tail_of(lease.tail.stream) {
             Some(tail) if self.stored.is_linked(&tail.name) => {
                 if (cursor..=tail.offset).contains(offset) {
-                    Verdict::Accepted
+                    let is_too_early = self.sets_alarm_too_early(tail.stream, position);
+                    if is_too_early { Verdict::TooEarly } else { Verdict::Accepted }
                 } else if *offset == lease.tail.offset {
                     Verdict::Skipped
                 } else {
@@ -210,13 +257,19 @@ impl Term {
         let expected: Vec<_> =
             wakes.iter().zip(acks).map(|(it, ack)| self.expect(it, ack)).collect();
         self.trace.line(format_args!("{verb:?} of {acks:?}: {expected:?}"));
+        let mut sent = acks.to_vec();
+        for position in sent.iter_mut().flat_map(|ack| &mut ack.offsets) {
+            if self.bug == Some(Bug::AckForgetsAlarm) && position.alarm == AlarmChange::Keep {
+                position.alarm = AlarmChange::Clear;
+            }
+        }
         let subscriptions = &self.engine.subscriptions;
         let is_lost = verb == Verb::Heartbeat && self.bug == Some(Bug::HeartbeatIgnored);
         let claim = before.as_ref().map(|before| &before.claim);
         let submitted = match verb {
             _ if is_lost => return self.note_acks(verb, wakes, acks, &expected),
             Verb::Release => subscriptions.release_leases(&pool_name(), acks),
-            _ => subscriptions.acknowledge_leases(&pool_name(), acks, claim),
+            _ => subscriptions.acknowledge_leases(&pool_name(), &sent, claim),
         };
         let (acked, durable) = match submitted.map(DurableResult::into_parts) {
             Ok((Ok(acked), durable)) => (acked, durable),
@@ -264,9 +317,11 @@ impl Term {
                 Verdict::Skipped => "ack: skipped",
                 Verdict::Invalid => "ack: invalid",
                 Verdict::Fenced => "ack: fenced",
+                Verdict::TooEarly => "ack: an alarm waits for its format",
             });
-            let lease = self.stored.running(&wake.lease).filter(|_| *result != Verdict::Invalid);
-            let Some(lease) = lease else { continue };
+            let lease = self.stored.running(&wake.lease).cloned();
+            let is_applied = matches!(result, Verdict::Accepted | Verdict::Skipped);
+            let Some(lease) = lease.filter(|_| is_applied) else { continue };
             self.deadlines.insert(lease.generation, self.engine.now().node.plus(lease.ttl_ms));
             let end = match &ack.failure {
                 Some(failure) => End::Failed(failure.retry_after_ms),
@@ -277,6 +332,9 @@ impl Term {
             let moves = |it: &&Position| *result == Verdict::Accepted && it.offset > Offset::ZERO;
             let cursor = ack.offsets.iter().find(moves).map(|it| (lease.tail.stream, it.offset));
             self.acked.extend(cursor);
+            for position in ack.offsets.iter().filter(|_| *result == Verdict::Accepted) {
+                self.expect_alarm(lease.tail.stream, position.alarm);
+            }
         }
         self.check_ends(&allowed)
     }

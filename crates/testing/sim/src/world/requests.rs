@@ -7,7 +7,7 @@ use std::task::{Context, Poll, Waker};
 use headwater_core::ids::{StreamName, SubscriptionName};
 use headwater_core::position::ReadStart;
 use headwater_core::refusal::Refusal;
-use headwater_core::subscription::{Ack, LinkStart, Position, SeekCursor};
+use headwater_core::subscription::{Ack, AlarmChange, LinkStart, Position, SeekCursor};
 use headwater_core::values::{self, Definition, Secret, SubscriptionConfig};
 use headwater_engine::{DurableResult, EngineError};
 
@@ -108,6 +108,7 @@ impl World {
                     name,
                     to: ReadStart::Offset(offset),
                     expected: None,
+                    alarm: AlarmChange::Keep,
                 });
                 engine.subscriptions.prepare_seek(&cursors.collect::<Vec<_>>())
             }

@@ -284,14 +284,14 @@ fn subscriptions(owner: &OwnerHandle, stats: &SubscriptionStats) -> [Family; 9] 
     ]
 }
 
-fn pools(SubscriptionStats { pools, counts, .. }: &SubscriptionStats) -> [Family; 8] {
+fn pools(SubscriptionStats { pools, counts, .. }: &SubscriptionStats) -> [Family; 11] {
     [
         gauge("headwater_pool_ready_streams", one(pools.ready_streams as u64))
             .help("Streams that wait for a worker, in pools that are not paused."),
         gauge("headwater_pool_leased_streams", one(pools.leases as u64))
             .help("Streams that a worker of a pool holds."),
         gauge("headwater_pool_failing_streams", one(pools.failing_streams as u64))
-            .help("Streams of pools that have failed twice or more in a row."),
+            .help("Streams of pools that keep failing, without those that a handler has delayed."),
         gauge("headwater_pool_oldest_lease_seconds", seconds(pools.oldest_lease_ms))
             .help("Age of the oldest lease. A handler that hangs keeps its lease."),
         gauge("headwater_pool_waiting_claims", one(pools.waiting_claims as u64))
@@ -301,6 +301,12 @@ fn pools(SubscriptionStats { pools, counts, .. }: &SubscriptionStats) -> [Family
             .help("Leases that have ended for lack of heartbeats."),
         counter("headwater_pool_stalls", one(counts.stalls))
             .help("Leases that have expired, or ended with an error or without progress."),
+        gauge("headwater_pool_alarms", one(pools.alarms as u64))
+            .help("Alarms that are set, whether they are due or not."),
+        gauge("headwater_pool_alarm_late_seconds", seconds(pools.alarm_late_ms))
+            .help("Time since the oldest unhandled alarm fell due, in pools that are not paused."),
+        counter("headwater_pool_expired_alarms", one(counts.expired_alarms))
+            .help("Alarms that were lost because their streams expired."),
     ]
 }
 

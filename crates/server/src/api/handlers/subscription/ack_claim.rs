@@ -82,10 +82,14 @@ async fn first_messages(
     read_at_hand(&owner.handle, app, head, pool.bucket(), reads).await.ok()
 }
 
-/// The read of a wake's pending messages, and their size in bytes. `None` if the worker has to
-/// read them itself: a retry begins with one message, and a gap has to be reported.
+/// The read of a wake's pending messages, and their size in bytes. `None` if it has only an alarm,
+/// or if the worker has to read them itself: a retry begins with one message, and a gap has to be
+/// reported.
 fn first_read(PoolWake { wake, attempt, .. }: &PoolWake) -> Option<(StreamRead, u64)> {
-    let link = wake.links.first().filter(|link| *attempt == 1 && link.discarded().is_none())?;
+    let link = wake
+        .links
+        .first()
+        .filter(|link| link.has_pending() && *attempt == 1 && link.discarded().is_none())?;
     let from = link.read_from().unwrap_or_default();
     let read = StreamRead {
         name: link.name.clone(),

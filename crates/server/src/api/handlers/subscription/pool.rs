@@ -7,7 +7,7 @@ use headwater_contract::{AckResult, WakeResult, WakeResults};
 use headwater_core::ids::{Offset, StreamName, SubscriptionName};
 use headwater_core::invalid::{Invalid, code};
 use headwater_core::refusal::{Refusal, SubscriptionRefusal};
-use headwater_core::subscription::{Ack, Position};
+use headwater_core::subscription::{Ack, AlarmChange, Position};
 use headwater_core::wire::subscription::WakeBodies;
 use headwater_engine::{AckedLeases, Acknowledged, wait_for_disk};
 use http::StatusCode;
@@ -17,7 +17,7 @@ use super::permissions::SubscriberPermissions;
 use super::positions::{locate_all, refuse_acks_in_release, without_replaced};
 use super::token_check::{bearer_of, check_fence, verify_token};
 use super::unsent::Unsent;
-use super::{ack_claim, or_refuse, read_body, settle_changes};
+use super::{ack_claim, allow_alarms, or_refuse, read_body, settle_changes};
 use crate::api::{App, Call};
 use crate::auth::Principal;
 use crate::common::limits::RateLimited;
@@ -54,11 +54,14 @@ pub(super) async fn ack(
     if let Some(limited) = above_rate.filter(|_| !is_heartbeat()) {
         return Err(limited.into());
     }
-    let (sender, WakeBodies { acks, incarnations, is_list, claim }) = read?;
+    let (sender, WakeBodies { acks, incarnations, alarms, is_list, claim }) = read?;
     let has_claim = claim.is_some();
     let identified = sender.principal().filter(|_| has_claim).map(|it| head.with_extension(it));
     let head = identified.as_ref().unwrap_or(head);
-    let (acks, replaced) = locate(owner, name, acks, incarnations).await?;
+    let (acks, replaced) = locate(owner, name, acks, incarnations, alarms).await?;
+    if owner.engine.subscriptions.acks_set_first_alarm(name, &acks) {
+        allow_alarms(owner).await?;
+    }
     let claim = claim.filter(|_| ack_claim::is_within_bucket_rate(owner, app, head));
     if claim.is_some() {
         settle_changes(owner).await;
@@ -90,9 +93,11 @@ async fn locate(
     name: &SubscriptionName,
     acks: Vec<Ack>,
     incarnations: Vec<Option<String>>,
+    alarms: Vec<AlarmChange>,
 ) -> Result<(Vec<Ack<Position>>, Vec<Vec<StreamName>>), Failure> {
     let prepared = owner.engine.subscriptions.prepare_ack(name, &all_offsets(&acks));
-    let mut positions = locate_all(owner, name, prepared).await?.into_iter().zip(incarnations);
+    let positions = locate_all(owner, name, prepared).await?.into_iter().zip(alarms);
+    let mut positions = positions.map(|(it, alarm)| Position { alarm, ..it }).zip(incarnations);
     let located = acks.into_iter().map(|Ack { fence, offsets, done, failure }| {
         let (offsets, replaced) = without_replaced(owner, positions.by_ref().take(offsets.len()));
         (Ack { fence, offsets, done, failure }, replaced)

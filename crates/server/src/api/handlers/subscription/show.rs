@@ -174,11 +174,13 @@ impl Describer {
     }
 
     fn add_pool_state(&self, stream: &mut LinkedStream, state: PoolStream) {
-        let PoolStream { holder, attempt, last_stall } = state;
+        let PoolStream { holder, attempt, last_stall, retry_after_ms, alarm } = state;
         stream.holder = Some(holder.as_ref().map(|(worker, _)| (**worker).to_owned()));
         stream.leased_since = Some(holder.map(|(_, since)| self.time(since)));
         stream.attempt = Some(attempt);
-        if stream.has_pending {
+        stream.alarm_at_ms = Some(alarm.map(|at| at.0));
+        if stream.has_pending || attempt > 1 {
+            stream.retry_after_ms = Some(retry_after_ms);
             stream.last_worker = Some(last_stall.as_ref().map(|last| (*last.worker).to_owned()));
             stream.last_error = Some(last_stall.and_then(|last| last.error).map(String::from));
         }
@@ -220,6 +222,8 @@ impl Describer {
             generation: progress.generation,
             holder: progress.wake.as_ref().and_then(|wake| wake.holder.clone()),
             leased_streams: config.is_pool().then_some(status.leased_streams),
+            alarms: config.is_pool().then_some(status.alarms),
+            alarm_late_ms: config.is_pool().then_some(status.alarm_late_ms),
             pending_streams: *pending_streams,
             pending_since: status.pending_since.map(time),
             next_attempt_at: status.next_attempt.filter(|_| !is_paused).map(time),

@@ -39,9 +39,15 @@ impl Unsent<'_> {
         if client_left(head).now_or_never().is_some() {
             return None;
         }
-        let sent = self.wakes.drain(..).map(|PoolWake { wake, lease, attempt }| {
+        let sent = self.wakes.drain(..).map(|PoolWake { wake, lease, attempt, alarm }| {
             let wake = lease_json(self.owner, head, &wake);
-            contract::PoolWake { wake, attempt, lease: lease::encode(&lease) }
+            contract::PoolWake {
+                wake,
+                attempt,
+                lease: lease::encode(&lease),
+                alarm_at_ms: alarm.map(|alarm| alarm.at.0),
+                alarm_due: alarm.is_some_and(|alarm| alarm.is_due),
+            }
         });
         Some(sent.collect())
     }

@@ -10,7 +10,7 @@ use super::access::{check_streams, visible_subscription};
 use super::permissions::SubscriberPermissions;
 use super::positions::locate;
 use super::show::with_links;
-use super::{or_refuse, read_body, settle_pending};
+use super::{allow_alarms, or_refuse, read_body, settle_pending};
 use crate::api::Call;
 use crate::http::{HandlerResult, respond};
 use crate::node::OwnerHandle;
@@ -58,6 +58,13 @@ pub(crate) async fn seek(
     }
     check_bucket()?;
     let seek = || owner.engine.subscriptions.seek(&name, positions.clone(), owner.recording(head));
-    wait_for_disk(seek).await?.wait().await??;
+    let mut sought = wait_for_disk(seek).await?.wait().await?;
+    // The first alarm raises the stored format, which a seek with another refusal must not do.
+    if sought == Err(SubscriptionRefusal::OlderNode.into()) {
+        allow_alarms(owner).await?;
+        check_bucket()?;
+        sought = wait_for_disk(seek).await?.wait().await?;
+    }
+    sought?;
     Ok(respond::status(StatusCode::NO_CONTENT))
 }

@@ -79,6 +79,25 @@ fn retry_after_ms_lengthens_even_a_first_delay_to_at_most_an_hour() {
 }
 
 #[test]
+fn a_stream_is_not_failing_while_its_last_stall_has_asked_for_a_delay() {
+    let (server, _) = pending(&["in.a"]);
+    let error = json!({ "error": ERROR });
+    let delay = json!({ "error": ERROR, "retry_after_ms": MINUTE });
+    for (members, failing) in [(&delay, 0), (&delay, 0), (&error, 1), (&delay, 0), (&error, 1)] {
+        SUB.send_patch(&server, &json!({ "retry_now": true }));
+        server.send(failed(&next_wake(&server), None, members)).expect(200);
+        let shown = SUB.show(&server);
+        assert_eq!(shown["status"], if failing == 0 { "active" } else { "failed" });
+        assert_eq!(shown["last_error"].is_null(), failing == 0);
+        assert_eq!(shown["streams"][0].get("retry_after_ms"), Some(&members["retry_after_ms"]));
+        check(&server, &[("headwater_pool_failing_streams", f64::from(failing))]);
+        assert_eq!(server.send(get("/-/stats")).value()["failing_streams"], failing);
+        let bucket = server.send(get("/-/buckets")).value()["buckets"][0].take();
+        assert_eq!(bucket["failing_streams"], json!((failing > 0).then_some(failing)));
+    }
+}
+
+#[test]
 fn retry_after_ms_shortens_no_delay() {
     let (server, clock) = pending(&["in.a"]);
     fail(&server, None, ERROR);

@@ -6,6 +6,7 @@ use std::ops::RangeInclusive;
 
 use serde_json::{Value, json};
 
+use super::alarms::Alarms;
 use super::{Subscription, delay_window, parse_time, time};
 use crate::ask::{ANY, UNCHECKED};
 use crate::coverage::Coverage;
@@ -31,16 +32,18 @@ pub struct Pool {
     pub(super) stalls: BTreeMap<u64, Stalls>,
     /// The ids of the streams whose last turn has ended before the tail of its wake.
     pub(super) lagging: BTreeSet<u64>,
+    pub(super) alarms: Alarms,
     /// Counts the times at which the server has been idle.
     pub(super) turn: u64,
 }
 
-/// The stalls of a stream since its cursor has moved.
+/// The stalls of a stream since its last progress.
 #[derive(Debug, Clone)]
 pub(super) struct Stalls {
     count: u32,
     last_worker: String,
     last_error: Value,
+    retry_after_ms: Option<u64>,
 }
 
 /// A wake of a pool, as the server has sent it.
@@ -65,7 +68,9 @@ pub(super) struct Lease {
     /// The id of the stream, and its tail and cursor at the claim.
     pub(super) stream: u64,
     pub(super) tail: u64,
-    pub(super) cursor: Option<u64>,
+    pub(super) cursor: u64,
+    /// Whether an ack has cleared or postponed a due alarm. The server does not store this.
+    pub(super) has_handled_alarm: bool,
 }
 
 #[derive(Debug, Clone)]
@@ -74,12 +79,14 @@ pub(super) struct Waiting {
     pub(super) arrival: RangeInclusive<u64>,
     /// When its delay may end.
     pub(super) delay: Option<RangeInclusive<u64>>,
+    /// Whether its last turn has left only a due alarm. A message then ends the delay.
+    is_for_alarm: bool,
 }
 
 /// Why streams have become pending.
 #[derive(Clone, Copy)]
 pub(super) enum Arrival {
-    /// They go last.
+    /// By a write or an alarm. They go last.
     Write,
     /// By a link, a seek or a restart. They can have any place.
     OlderMessages,
@@ -131,7 +138,7 @@ impl Pool {
         self.stalls.clear();
         self.lagging.clear();
         for lease in self.leases.values_mut() {
-            lease.until = now + lease.ttl_ms;
+            (lease.until, lease.has_handled_alarm) = (now + lease.ttl_ms, false);
         }
     }
 
@@ -148,13 +155,14 @@ impl Pool {
             End::Expired => (ANY.into(), None),
             End::Released => return None,
         };
-        if has_moved && last_error.is_null() && asked_ms.is_none() {
+        if (has_moved || lease.has_handled_alarm) && last_error.is_null() && asked_ms.is_none() {
             return None;
         }
         let (count, last_worker) = (self.attempt(lease.stream), lease.holder.clone());
-        self.stalls.insert(lease.stream, Stalls { count, last_worker, last_error });
+        let retry_after_ms = asked_ms.map(|ms| ms.min(RETRY_AFTER_MS_MAX));
+        self.stalls.insert(lease.stream, Stalls { count, last_worker, last_error, retry_after_ms });
         let own = count.checked_sub(STALLS_FAILING).map(|earlier| delay_window(earlier, now));
-        let asked = asked_ms.map(|ms| now + ms.min(RETRY_AFTER_MS_MAX));
+        let asked = retry_after_ms.map(|ms| now + ms);
         let (start, end) = own.map(RangeInclusive::into_inner).unzip();
         Some(start.max(asked)?..=end.max(asked)?)
     }
@@ -164,7 +172,9 @@ impl Pool {
     }
 
     fn is_failing(&self, id: u64) -> bool {
-        self.attempt(id) > STALLS_FAILING
+        self.stalls
+            .get(&id)
+            .is_some_and(|it| it.count >= STALLS_FAILING && it.retry_after_ms.is_none())
     }
 }
 
@@ -183,7 +193,11 @@ impl Subscription {
         lagging.retain(is_pending);
         let earliest = if matches!(arrival, Arrival::Write) { *turn } else { 0 };
         for (_, stream) in pending.iter().filter(|(name, _)| !leases.contains_key(**name)) {
-            queue.entry(stream.id).or_insert(Waiting { arrival: earliest..=*turn, delay: None });
+            let new = Waiting { arrival: earliest..=*turn, delay: None, is_for_alarm: false };
+            let waiting = queue.entry(stream.id).or_insert(new);
+            if waiting.is_for_alarm && self.cursors.get(&stream.id) < Some(&stream.tail()) {
+                waiting.delay = None;
+            }
         }
     }
 
@@ -197,18 +211,24 @@ impl Subscription {
     ) -> bool {
         let Some(lease) = self.pool.leases.remove(name) else { return false };
         let Some(id) = self.pending_streams(live).get(name).map(|it| it.id) else { return false };
-        let (cursor, mut delay) = (self.cursors.get(&id).copied(), None);
+        let (cursor, mut delay) = (self.cursors.get(&id).copied().unwrap_or(0), None);
         if id == lease.stream {
             self.pool.lagging.remove(&id);
-            self.pool.lagging.extend((cursor.unwrap_or(0) < lease.tail).then_some(id));
+            self.pool.lagging.extend((cursor < lease.tail).then_some(id));
             delay = self.pool.note_stall(&lease, end, cursor != lease.cursor, now);
         }
-        self.pool.queue.insert(id, Waiting { arrival: self.pool.turn..=self.pool.turn, delay });
+        let is_for_alarm = cursor >= lease.tail && self.pool.alarms.is_due(id);
+        let delay = delay.filter(|_| !(is_for_alarm && cursor < live[name].tail()));
+        let arrival = self.pool.turn..=self.pool.turn;
+        self.pool.queue.insert(id, Waiting { arrival, delay, is_for_alarm });
         true
     }
 
-    /// Ends the leases and delays that are over.
+    /// Rings the alarms that are due, and ends the leases and delays that are over.
     pub(super) fn advance_pool(&mut self, live: &Live<'_>, now: u64, coverage: &mut Coverage) {
+        self.pool.alarms.now = now;
+        self.update_queue(live, Arrival::Write);
+        self.find_pending(live);
         for (name, lease) in self.pool.leases.clone() {
             let pending = self.pending_streams(live).get(name.as_str()).map(|stream| stream.id);
             let is_replaced = pending.is_some_and(|id| id != lease.stream);
@@ -253,10 +273,12 @@ impl Subscription {
             link["holder"] = json!(lease.map(|lease| &lease.holder));
             link["leased_since"] = lease.map(|lease| time(lease.since)).into();
             link["attempt"] = attempt.into();
-            if link["has_pending"] == true {
+            link["alarm_at_ms"] = live.get(name).and_then(|it| self.pool.alarms.of(it.id)).into();
+            if link["has_pending"] == true || attempt > 1 {
                 let stalls = self.pool.stalls.get(&live[name].id);
                 link["last_worker"] = json!(stalls.map(|it| &it.last_worker));
                 link["last_error"] = json!(stalls.map(|it| &it.last_error));
+                link["retry_after_ms"] = stalls.and_then(|it| it.retry_after_ms).into();
             }
             (!only_active || lease.is_some() || attempt > 1).then_some(link)
         });

@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 
 use super::pool::{End, Lease, SentWake, Waiting};
-use super::{Subscription, invalid};
+use super::{Subscription, alarms, invalid};
 use crate::ask::{ANY, Ask, Body, Expect};
 use crate::check::covers;
 use crate::coverage::Coverage;
@@ -55,11 +55,16 @@ impl Subscription {
                 "lease_ttl_ms": ttl_ms,
                 "attempt": attempt,
                 "lease": ANY,
+                "alarm_at_ms": self.pool.alarms.of(stream.id),
+                "alarm_due": self.pool.alarms.is_due(stream.id),
             });
             if !covers(wake, &wanted) {
                 return Err(format!("the wake is not {wanted}"));
             }
             coverage.count("pool: claim follows a delay", attempt > 2);
+            coverage.count("pool: alarm rings without a message", link["has_pending"] == false);
+            let is_early = wake["alarm_at_ms"].is_u64() && wake["alarm_due"] == false;
+            coverage.count("pool: message comes before an alarm", is_early);
             let lease = Lease {
                 text: text(&wake["lease"]).to_owned(),
                 holder: text(&claim["worker"]).to_owned(),
@@ -68,7 +73,8 @@ impl Subscription {
                 until: now + ttl_ms,
                 stream: stream.id,
                 tail: stream.tail(),
-                cursor: self.cursors.get(&stream.id).copied(),
+                cursor: self.cursor(stream),
+                has_handled_alarm: false,
             };
             self.pool.leases.insert(name.to_owned(), lease);
         }
@@ -101,8 +107,12 @@ impl Subscription {
             // After a restore, generations repeat.
             let named = own().find(|it| it["wake_id"] == body["wake_id"]);
             let named = named.filter(|it| it["generation"] == *generation);
+            alarms::check_members(&body["acks"])?;
             body["lease"] = named.ok_or(Expect::problem(409, "FENCED"))?["lease"].clone();
         }
+        elements(&body["wakes"])
+            .chain([&body])
+            .try_for_each(|it| alarms::check_members(&it["acks"]))?;
         let is_release = ask.resource.ends_with("/release");
         let has_claim = !is_release && body["claim"].is_object();
         if has_claim {
@@ -154,11 +164,18 @@ impl Subscription {
             let stream = live.get(name.as_str()).filter(|it| it.id == lease.stream);
             let is_passed = |cursor| at == lease.tail && at < cursor;
             match stream.filter(|it| self.links(&name) && !is_passed(self.cursor(it))) {
-                Some(stream) if self.moves_cursor(&name, stream, at)? => {
-                    self.cursors.insert(stream.id, at);
-                    self.pool.forget_stalls(stream.id);
+                Some(stream) => {
+                    let moves = self.moves_cursor(&name, stream, at)?;
+                    let handles_alarm = self.pool.alarms.apply(stream.id, &ack["alarm_at_ms"]);
+                    lease.has_handled_alarm |= handles_alarm;
+                    coverage.count("pool: ack handles only an alarm", handles_alarm && !moves);
+                    if moves || self.pool.alarms.of(stream.id).is_some() {
+                        self.cursors.insert(stream.id, at);
+                    }
+                    if moves || handles_alarm {
+                        self.pool.forget_stalls(stream.id);
+                    }
                 }
-                Some(_) => {}
                 None => reply["skipped"] = json!([name]),
             }
             coverage.count("pool: ack skips its stream", reply["skipped"].is_array());
@@ -167,7 +184,7 @@ impl Subscription {
         coverage.count("pool: ack extends a lease", !is_done && lease.until < now + lease.ttl_ms);
         lease.until = now + lease.ttl_ms;
         let id = lease.stream;
-        let has_moved = self.cursors.get(&id).copied() != lease.cursor;
+        let has_moved = self.cursors.get(&id).copied().unwrap_or(0) != lease.cursor;
         self.pool.leases.insert(name.clone(), lease);
         let end = if is_release { End::Released } else { End::Done(wake) };
         let has_next = is_done && self.end_lease(&name, end, live, now);

@@ -3,13 +3,13 @@
 use serde_json::{Value, json};
 
 use super::pool::End;
-use super::{Subscription, invalid, pool_worker};
+use super::{Subscription, alarms, invalid, pool_worker};
 use crate::ask::{ANY, Ask, Expect, UNCHECKED};
 use crate::json::{elements, text};
 use crate::model::{Answer, Key, Live, Model, Stream, live};
 
-/// A stream, the offset for its cursor, and the `expected_offset`.
-type SeekCursor<'a> = (&'a str, u64, Option<u64>);
+/// A stream, the offset for its cursor, the `expected_offset`, and the member `alarm_at_ms`.
+type SeekCursor<'a> = (&'a str, u64, Option<u64>, &'a Value);
 
 impl Model {
     /// A request on `{subscriptions}/{id}/{verb}`.
@@ -82,7 +82,8 @@ impl Model {
 
     fn list_subscriptions(&self, bucket: &str) -> Expect {
         let all = self.subscriptions.iter().filter(|(key, _)| key.0 == bucket);
-        let entries: Vec<_> = all.map(|(key, it)| it.entry(&key.1, self.now)).collect();
+        let live = live(&self.streams, bucket);
+        let entries: Vec<_> = all.map(|(key, it)| it.entry(&key.1, &live, self.now)).collect();
         let quota = json!({ "used": entries.len(), "max": self.limits_of(bucket).subscriptions });
         let page = json!({
             "prefix": "",
@@ -100,6 +101,7 @@ impl Model {
         bucket: &str,
         body: &'a Value,
     ) -> Result<Vec<SeekCursor<'a>>, Expect> {
+        alarms::check_members(&body["cursors"])?;
         let offsets = elements(&body["cursors"]).map(|cursor| {
             let name = text(&cursor["stream"]);
             let stream = self.stream(&(bucket.to_owned(), name.to_owned()))?;
@@ -116,7 +118,7 @@ impl Model {
             let mut trimmed = stream.trimmed();
             trimmed.headers.retain(|(name, _)| *name != "link");
             let expected = cursor["expected_offset"].as_str().map(|it| it.parse().expect("digits"));
-            Ok((name, at.ok_or(trimmed)?, expected))
+            Ok((name, at.ok_or(trimmed)?, expected, &cursor["alarm_at_ms"]))
         });
         offsets.collect()
     }
@@ -131,7 +133,7 @@ impl Subscription {
     }
 
     fn show(&self, ask: &Ask, id: &str, live: &Live<'_>, now: u64) -> Value {
-        let mut shown = self.entry(id, now);
+        let mut shown = self.entry(id, live, now);
         shown["streams"] = self.streams_json(live, |_, stream| Some(stream.tail()));
         if self.is_pool() {
             shown["streams"] =
@@ -216,21 +218,23 @@ impl Subscription {
         self.explicit.remove(name);
         if let Some(stream) = live.get(name).filter(|_| !self.matches(name)) {
             self.cursors.remove(&stream.id);
+            self.pool.alarms.remove(stream.id);
         }
         Expect::empty(204)
     }
 
     fn seek(&mut self, cursors: &[SeekCursor<'_>], live: &Live<'_>, now: u64) -> Answer {
-        for (name, at, expected) in cursors {
+        for (name, at, expected, _) in cursors {
             let stream = live[name];
             self.check_position(name, stream, *at)?;
             if expected.is_some_and(|it| it != self.cursor(stream).max(stream.retained)) {
                 return Err(Expect::problem(409, "OFFSET_MISMATCH"));
             }
         }
-        self.cursors.extend(cursors.iter().map(|(name, at, _)| (live[name].id, *at)));
+        self.cursors.extend(cursors.iter().map(|(name, at, ..)| (live[name].id, *at)));
         self.reset();
-        for (name, ..) in cursors {
+        for (name, .., alarm) in cursors {
+            self.pool.alarms.apply(live[name].id, alarm);
             self.pool.forget_stalls(live[name].id);
             self.end_lease(name, End::Released, live, now);
         }

@@ -3,6 +3,10 @@
 
 use std::rc::Rc;
 
+use headwater_engine::Engine;
+use headwater_format::manifest::Features;
+use headwater_storage::Error;
+
 use super::config::Bug;
 use super::process::Process;
 use super::seen::bucket_id;
@@ -26,8 +30,12 @@ impl Process {
         let bug = self.shared.has(Bug::WakeBeforeDurable).then_some(pools::Bug::WakeBeforeDurable);
         let term = Term::begin(self.engine(), history, rng, env.trace.clone(), bug);
         let Some(term) = env.report(term) else { return };
-        if self.shared.pool_home.replace(self.cluster) != self.cluster && term.has_leases() {
+        let has_moved = self.shared.pool_home.replace(self.cluster) != self.cluster;
+        if has_moved && term.has_leases() {
             history.borrow_mut().count("split: a lease moves");
+        }
+        if has_moved && term.has_alarms() {
+            history.borrow_mut().count("split: an alarm moves");
         }
         self.pool_term.replace(Some(term));
         self.repeat(REQUEST_INTERVAL, |process| {
@@ -47,18 +55,37 @@ impl Process {
     }
 
     fn use_pool(&self) {
-        if self.with_pool(|term| Ok(term.has_pool())) != Some(false) || !self.env().one_in(4) {
-            self.with_pool(Term::step);
-        } else if self.reading(|| self.engine().allow_pools()).is_ok() {
-            if !self.store_declares_pools() {
-                self.env().fail("a pool is allowed before the store declares pools".to_owned());
+        match self.with_pool(|term| Ok((term.has_pool(), term.are_alarms_allowed()))) {
+            Some((false, _)) if self.env().one_in(4) => {
+                if self.allow(Engine::allow_pools, Features::POOLS) {
+                    self.with_pool(Term::create_pool);
+                }
             }
-            self.with_pool(Term::create_pool);
+            Some((true, false)) if self.env().one_in(4) => {
+                if self.allow(Engine::allow_alarms, Features::ALARMS) {
+                    self.pool_term.borrow_mut().iter_mut().for_each(Term::note_alarms_allowed);
+                }
+            }
+            _ => drop(self.with_pool(Term::step)),
         }
     }
 
-    fn store_declares_pools(&self) -> bool {
-        self.env().bucket.lock().newest.as_ref().is_some_and(|it| it.data_features.pools)
+    /// Returns whether `allow` has succeeded. The store must then declare `features`.
+    fn allow(&self, allow: fn(&Engine) -> Result<(), Error>, features: Features) -> bool {
+        let is_allowed = self.reading(|| allow(self.engine())).is_ok();
+        if is_allowed && !self.store_declares(features) {
+            self.env().fail(format!("{features:?} are allowed before the store declares them"));
+        }
+        is_allowed
+    }
+
+    fn store_declares(&self, features: Features) -> bool {
+        self.env()
+            .bucket
+            .lock()
+            .newest
+            .as_ref()
+            .is_some_and(|it| it.data_features.include(features))
     }
 }
 
@@ -67,6 +94,10 @@ pub(super) fn finish_work(world: &mut World, owner: &Process) -> Check {
     let is_done = |_: &World| owner.with_pool(Term::finish_work).unwrap_or(true);
     world.run_until("the work of the pool", is_done)?;
     owner.env().check()?;
-    let has_pool = owner.with_pool(|term| Ok(term.has_pool())) == Some(true);
-    world.run_until("a manifest with pools", |_| !has_pool || owner.store_declares_pools())
+    let used = match owner.with_pool(|term| Ok((term.has_pool(), term.has_alarms()))) {
+        Some((_, true)) => Features::ALARMS,
+        Some((true, _)) => Features::POOLS,
+        _ => return Ok(()),
+    };
+    world.run_until("a manifest with pools", |_| owner.store_declares(used))
 }
