@@ -891,7 +891,7 @@ const GROUPS = {
       reads: ["sdk/python", "sdk/typescript"],
     },
     pool_bench: {
-      purpose: "each row of bench/pool/run works on each side; measures nothing",
+      purpose: "each row of bench/pool works on each side; measures nothing",
       seconds: 40,
       run: "bench/pool/test",
       needs: ["debug", "linters", "minio", "python_libraries", "typescript_package"],
@@ -905,6 +905,13 @@ const GROUPS = {
       needs: ["debug", "minio", "typescript_package", "python_package"],
       programs: [MINIO],
       reads: ["sdk/python", "sdk/typescript"],
+    },
+    alarms: {
+      purpose: "10,000 alarms ring through kills, a failover, a split and a clock that is set back",
+      seconds: 90,
+      run: "tests/stores/run minio tests/support/run tests/alarms",
+      needs: ["debug", "minio"],
+      programs: ["faketime", MINIO],
     },
     backlog: {
       purpose: "a pool gets through 100,000 jobs despite a rate limit, bad messages and kills",
