@@ -49,7 +49,7 @@ pub(crate) const NO_RETENTION_RULE: &str = "none";
 pub(crate) const CONNECTIONS_MAX: usize = 128;
 /// More would keep the places of a server near its limit, while other requests wait for one.
 const IDLE_CONNECTIONS_MAX: usize = 8;
-/// A command on many streams keeps all its connections, since one commit ends many of its requests
+/// An import keeps all its connections, since one commit ends many of its requests
 /// at once. It closes idle ones soon, so that its other requests get their places.
 const IDLE_IN_BULK: IdleConnections =
     IdleConnections { max: CONNECTIONS_MAX, timeout: Duration::from_millis(250) };
@@ -74,7 +74,7 @@ impl Client {
         )
     }
 
-    /// The client of a command that works on many streams at a time.
+    /// The client of an import, which works on many streams at a time.
     pub(crate) fn for_bulk(args: &ServerArgs) -> Result<Self, Failure> {
         Self::with(args, IDLE_IN_BULK)
     }

@@ -43,7 +43,7 @@ Examples:
   headwater delete demo --prefix tmp- --yes";
 
 pub(crate) fn run(args: &Args) -> Outcome {
-    let client = Client::for_bulk(&args.server)?;
+    let client = Client::new(&args.server)?;
     let text_streams = match (&args.name, &args.prefix) {
         (Name::Stream(stream), None) => {
             let question = format!("delete {stream} and its data?");

@@ -106,7 +106,7 @@ pub(crate) fn run(args: &Args, screen: Screen) -> Outcome {
                     in an object store, --at finds deleted ones";
         return Err(Failure::new(Exit::NotFound, what).hint(hint.to_owned()));
     };
-    let client = Client::for_bulk(server)?;
+    let client = Client::new(server)?;
     interrupt::defer("the same command restores the rest")?;
     let source = NamespaceSettings {
         namespace: source_bucket.parse().unwrap_or(Namespace::Base),
