@@ -187,7 +187,7 @@ impl State {
     async fn send(&self, report: Report) -> Result<Acknowledged> {
         let (began, ends_wake) = (Instant::now(), report.ends_wake());
         self.is_ending.fetch_or(ends_wake, Ordering::Relaxed);
-        let result = self.grant.send(report).await;
+        let result = Box::pin(self.grant.send(report)).await;
         match &result {
             Ok(acknowledged) if ends_wake => {
                 self.next_wake.get_or_init(|| acknowledged.next_wake);

@@ -121,7 +121,9 @@ impl Acks {
         for wake in wakes {
             let (releases, runtime) = (self.releases.clone(), Handle::current());
             let next = NextWake { wake: Some(wake), releases, runtime };
-            drop(refills.next().map(|refill| refill.send(next)));
+            if let Some(refill) = refills.next() {
+                drop(refill.send(next));
+            }
         }
         results
     }

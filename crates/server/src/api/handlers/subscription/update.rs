@@ -23,6 +23,7 @@ pub(crate) async fn update(
 ) -> HandlerResult {
     let Call { app, head, .. } = call;
     let permissions = SubscriberPermissions::of(app, head);
+    #[expect(clippy::redundant_closure_for_method_calls, reason = "it takes any lifetime")]
     let update = read_body(owner, &mut call, &name, |body| body.update()).await?;
     visible_subscription(owner, permissions, &name).await?;
     if let Some(url) = &update.url {

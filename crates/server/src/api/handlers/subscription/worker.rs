@@ -78,6 +78,7 @@ pub(crate) async fn release(
         return Box::pin(pool::release(owner, call, &name)).await;
     }
     let generation = verify_token(owner, &call.app.access, call.head, &name, false).await?;
+    #[expect(clippy::redundant_closure_for_method_calls, reason = "it takes any lifetime")]
     let (fence, acks) = read_body(owner, &mut call, &name, |body| body.release()).await?;
     check_fence(generation, &fence)?;
     refuse_acks_in_release(owner, &name, &acks).await?;

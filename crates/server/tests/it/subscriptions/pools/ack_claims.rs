@@ -138,7 +138,7 @@ fn a_malformed_claim_or_one_with_a_token_changes_nothing() {
     }
     assert_eq!(SUB.ranges(&server), ["in.a -1..3", "in.b -1..3"]);
     let without_claim = server.send(SUB.post("ack", &json!({ "wakes": [body] }))).value();
-    assert_eq!(Vec::from_iter(without_claim.as_object().unwrap().keys()), ["results"]);
+    assert_eq!(without_claim.as_object().unwrap().keys().collect::<Vec<_>>(), ["results"]);
 }
 
 #[test]
