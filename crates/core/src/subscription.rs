@@ -24,11 +24,11 @@ mod worker;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-pub use self::alarm::{ALARM_MS_MAX, Alarm, AlarmChange};
+pub use self::alarm::{ALARM_MS_MAX, Alarm};
 pub(crate) use self::keys::add as add_webhook_key;
 pub use self::links::{Link, LinkPage, LinkStart, LinkType, PageSize};
 pub use self::pool::{LEASES_MAX, Offer, PoolClaim, is_failing, stall_delay_ms};
-pub use self::position::{Position, SeekCursor};
+pub use self::position::{AlarmChange, Position, SeekCursor};
 pub use self::progress::{Backlog, Due, SHARED_PERIOD_MS};
 pub use self::retry::{Failure, Retry};
 pub use self::turn_failure::TurnFailure;

@@ -49,7 +49,7 @@ fn subscriptions_are_managed_in_buckets_and_on_the_base_surface() {
             "{output}"
         );
         let listed = server.run(&["subscription", "ls", namespace]).ok();
-        assert_eq!(listed, "mail\tpull-wake\tactive\t0\torder-*\t-\t-\t-\n");
+        assert_eq!(listed, "mail\tpull-wake\tactive\t0\torder-*\t-\t-\t-\t-\n");
         assert_eq!(server.run(&["subscription", "ls", namespace, "--prefix=x"]).ok(), "");
 
         mail.run("link", &[stream, "z"]).ok();

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use super::{Ack, Position, Quota};
+use super::{Ack, AlarmChange, Position, Quota};
 use crate::entry::SubscriptionChange as Change;
 use crate::ids::{Offset, StreamId, WallTime};
 use crate::values::{StreamLease, Subscription};
@@ -13,46 +13,6 @@ pub const ALARM_MS_MAX: u64 = (1 << 53) - 1;
 
 /// The new alarms of some streams. `None` clears one.
 pub(super) type ChangedAlarms = BTreeMap<StreamId, Option<WallTime>>;
-
-/// What the member `alarm_at_ms` of an ack or a seek asks for.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub enum AlarmChange {
-    /// The member is missing.
-    #[default]
-    Keep,
-    /// It is 0.
-    Clear,
-    /// It is this time.
-    Set(WallTime),
-}
-
-impl AlarmChange {
-    /// The change that a value of the member stands for.
-    pub fn of_member(ms: Option<u64>) -> Self {
-        match ms {
-            None => Self::Keep,
-            Some(0) => Self::Clear,
-            Some(ms) => Self::Set(WallTime(ms)),
-        }
-    }
-
-    /// The value of the member.
-    pub fn member(self) -> Option<u64> {
-        match self {
-            Self::Keep => None,
-            Self::Clear => Some(0),
-            Self::Set(at) => Some(at.0),
-        }
-    }
-
-    fn applied_to(self, alarm: Option<WallTime>) -> Option<WallTime> {
-        match self {
-            Self::Keep => alarm,
-            Self::Clear => None,
-            Self::Set(at) => Some(at),
-        }
-    }
-}
 
 /// The alarm of a stream, as a worker or an operator sees it at some time.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

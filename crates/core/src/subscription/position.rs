@@ -1,11 +1,52 @@
-//! The offsets to which clients move cursors, and `POST …/seek` (`protocol.md` §25.8).
+//! The offsets and alarms that clients set, and `POST …/seek` (`protocol.md` §25.8).
 
-use super::{AlarmChange, Link, LinkType, Quota};
+use super::{Link, LinkType, Quota};
 use crate::entry::SubscriptionChange as Change;
-use crate::ids::{Offset, StreamName};
+use crate::ids::{Offset, StreamName, WallTime};
 use crate::position::ReadStart;
 use crate::refusal::{Refusal, SubscriptionRefusal};
 use crate::values::{Subscription, Tail};
+
+/// What the member `alarm_at_ms` of an ack or a seek asks for.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub enum AlarmChange {
+    /// The member is missing.
+    #[default]
+    Keep,
+    /// It is 0.
+    Clear,
+    /// It is this time.
+    Set(WallTime),
+}
+
+impl AlarmChange {
+    /// The change that a value of the member stands for.
+    pub fn of_member(ms: Option<u64>) -> Self {
+        match ms {
+            None => Self::Keep,
+            Some(0) => Self::Clear,
+            Some(ms) => Self::Set(WallTime(ms)),
+        }
+    }
+
+    /// The value of the member.
+    pub fn member(self) -> Option<u64> {
+        match self {
+            Self::Keep => None,
+            Self::Clear => Some(0),
+            Self::Set(at) => Some(at.0),
+        }
+    }
+
+    /// The time of an alarm after this change.
+    pub(super) fn applied_to(self, alarm: Option<WallTime>) -> Option<WallTime> {
+        match self {
+            Self::Keep => alarm,
+            Self::Clear => None,
+            Self::Set(at) => Some(at),
+        }
+    }
+}
 
 /// One cursor in the body of a seek.
 #[derive(Debug, Clone, PartialEq, Eq)]
