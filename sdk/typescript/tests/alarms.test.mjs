@@ -15,6 +15,9 @@ test("an alarm takes a date, and its batch can be posted to another thread", asy
     for (const wrong of [new Date("never"), Number.NaN, Infinity, 2 ** 53, "2030-01-01", {}]) {
       assert.throws(() => batch.setAlarm(wrong), { name: "TypeError", message: /valid Date/ })
     }
+    assert.throws(() => batch.setAlarm(deadline.toJSON()), /not a value of the type string$/)
+    assert.throws(() => batch.setAlarm(Object.create(null)), /not a value of the type object$/)
+    assert.throws(() => batch.setAlarm(new Date("never")), /not Invalid Date$/)
     if (!batch.alarm) batch.setAlarm(deadline)
   }
   const { errors } = work(t, client, await newPool(client, 1), { handler })

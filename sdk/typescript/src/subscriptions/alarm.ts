@@ -53,9 +53,10 @@ export class Alarm {
 /** Rounds up, so that an alarm never rings before the handler's own deadline. */
 function toUnixMs(time: Date | number): number {
   // `valueOf` also suits a date of another realm.
-  const ms: unknown = time.valueOf()
+  const ms: unknown = time.valueOf?.()
   if (typeof ms !== "number" || Number.isNaN(new Date(ms).getTime())) {
-    throw new TypeError("setAlarm takes a valid Date, Unix milliseconds or null")
+    const given = typeof ms === "number" ? time : `a value of the type ${typeof time}`
+    throw new TypeError(`setAlarm takes a valid Date, Unix milliseconds or null, not ${given}`)
   }
   return Math.max(Math.ceil(ms), NO_ALARM + 1)
 }
