@@ -126,6 +126,16 @@ class Workers(Terminal):
         eventually("the alarm", PATIENCE_SECONDS, lambda: self.types_in("mail-ada") == expected)
         self.wait_for_alarms("mailer", 0)
 
+    def test_closing_keeps_an_alarm_unless_a_last_event_ends_the_snooze(self):
+        for stream in ("mail-ada", "mail-bob"):
+            self.store(stream, {"type": "snoozed", "until": 1000 * (time.time() + 3600)})
+        self.start(code=re.sub(r"async function handle.*?\n}\n", SNOOZE, WORKER, flags=re.S))
+        self.wait_for_alarms("mailer", 2)
+        self.type("headwater close demo/mail-ada")
+        last = json.dumps({"type": "closed"})
+        self.type(f"curl --fail {DEMO}/mail-bob -H 'Stream-Closed: true' --json '{last}'")
+        self.wait_for_alarms("mailer", 1)
+
     def test_an_unpaid_order_expires_and_a_paid_one_has_no_alarm(self):
         (self.work / "expiry.mjs").write_text(code_blocks(EVENTS, "js")[1])
         _, (run, place), _ = blocks(EVENTS)
