@@ -150,7 +150,7 @@ class Operator(Terminal):
     def test_a_worker_of_a_subscription(self):
         self.leave_open("headwater dev", "listening on")
         cursors = self.type_block("headwater subscription create")
-        self.assertEqual(cursors, f"order-7\tglob\t{4:020}\t{4:020}\tfalse\t-\t-\t-\n")
+        self.assertEqual(cursors, f"order-7\tglob\t{4:020}\t{4:020}\tfalse\t-\t-\t-\t-\n")
 
     def test_import_and_export(self):
         self.leave_open("headwater dev", "listening on")

@@ -13,7 +13,7 @@ import {
 import { usePolled } from "../../api/polling"
 import { describe } from "../../api/session"
 import type { LinkedStream, Subscription } from "../../api/types"
-import { dateTime, time } from "../../format"
+import { dateTime, duration, time } from "../../format"
 import { Link } from "../../router"
 import { Pairs, Panel } from "../../ui/layout"
 import { ErrorText, Name } from "../../ui/text"
@@ -163,5 +163,7 @@ export function nextAttemptText(pool: Subscription, failing: LinkedStream[]): st
   if (failing.every((link) => link.holder)) return "running now"
   if (pool.status === "paused") return "when the pool is resumed"
   if (!pool.next_attempt_at) return "queued, until a worker is free"
+  const askedMs = failing.length === 1 && failing[0]?.retry_after_ms
+  if (askedMs) return `delayed by at least ${duration(askedMs)}, as its handler has asked`
   return `delayed; the pool’s next retry is at ${time(Date.parse(pool.next_attempt_at))}`
 }

@@ -209,6 +209,10 @@ fn report_failing(target: &Target, Active { failing, delayed, .. }: &Active, scr
             "{delayed} streams are delayed by their handlers, and are not failing"
         )),
     }
+    if *delayed > 0 {
+        let show = printable(&target.command("show"));
+        hint(screen, &format!("`{show} --active` lists the delayed streams, with their delays"));
+    }
     let Some(first) = failing.first() else { return };
     let (skip, retry) = (stalls::skip_command(target, first), printable(&target.command("retry")));
     let what = if first.has_pending { "message" } else { "alarm" };

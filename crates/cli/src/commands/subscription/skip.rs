@@ -1,5 +1,7 @@
 //! `headwater subscription skip`.
 
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
+
 use headwater_contract::{LinkedStream, SeekCursor, member};
 use headwater_core::ids::Offset;
 use headwater_core::subscription::AlarmChange;
@@ -79,7 +81,9 @@ pub(super) fn run(args: &Args, screen: Screen) -> Outcome {
     let name = args.stream.as_deref().map_or_else(|| only_failing(target, &active), Ok)?;
     let link = pending_link(target, &client, name)?;
     if let Some(time) = stalls::only_alarm(&link) {
-        explain(&link, "alarm", &format!("alarm: {time}"), &active);
+        let rings_at = UNIX_EPOCH + Duration::from_millis(link.alarm_at_ms.flatten().unwrap_or(0));
+        let state = if rings_at > SystemTime::now() { ", which is not due yet" } else { "" };
+        explain(&link, "alarm", &format!("alarm: {time}{state}"), &active);
         return clear_alarm(args, &client, &link, screen);
     }
     let ruler = Ruler { client: &client, stream: target.stream(&link.path)?, link: &link };

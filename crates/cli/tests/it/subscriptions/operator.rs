@@ -159,6 +159,9 @@ fn alarms_are_shown_and_skip_clears_one_unless_it_has_changed() {
     let cleared = pool.run("skip", &["--stream=jobs-1", "--yes", "--json"]).ok();
     assert_eq!(json(&cleared)["alarm_at_ms"], 2_000);
     assert_eq!(pool.streams("alarm_at_ms"), [Value::Null]);
+
+    set_alarm(1 << 45);
+    assert!(pool.run("skip", &["--stream=jobs-1"]).fails_with(2).contains("is not due yet"));
 }
 
 #[test]
