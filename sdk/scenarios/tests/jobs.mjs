@@ -26,11 +26,15 @@ export async function pendingJobs(context, count, options, messages = [1]) {
   await direct("PATCH", url, { paused: false })
 
   const handlers = { running: [], most: 0, calls: 0 }
-  const handler_url = await listen(t, (request, response) => {
-    const handler = { id: request.url.slice(1), response }
+  const prefix = `/${bucket}/`
+  const origin = await listen(t, (request, response) => {
+    // A webhook of an earlier scenario may still be retried at this port.
+    if (!request.url.startsWith(prefix)) return response.writeHead(404).end()
+    const handler = { id: request.url.slice(prefix.length), response }
     handlers.calls++
     handlers.most = Math.max(handlers.most, handlers.running.push(handler))
   })
+  const handler_url = `${origin}/${bucket}`
   return {
     ids,
     url,
