@@ -21,16 +21,25 @@ const PAUSE_MS = 150
 
 const client = side === "headwater" ? new Headwater(url) : new Redis(url, { protocol: 2 })
 
-/** Runs a pool until all messages are handled and acknowledged. @param {Job} job */
+/** Returns the time at which all messages were acknowledged, before the stop. @param {Job} job */
 async function drainPool({ queue, count, slots }) {
   const stop = new AbortController()
-  let left = count
-  const handle = (/** @type {{ messages: unknown[] }} */ { messages }) => {
-    left -= messages.length
-    if (left === 0) setImmediate(() => stop.abort())
-  }
   const pool = client.bucket(queue).subscription(WORKERS)
-  await pool.work(handle, { concurrency: slots, signal: stop.signal })
+  let left = count
+  let working
+  await new Promise((finish) => {
+    const handle = (/** @type {{ messages: unknown[] }} */ { messages }) => {
+      left -= messages.length
+      if (left === 0) finish(undefined)
+    }
+    working = pool.work(handle, { concurrency: slots, signal: stop.signal })
+  })
+  const show = () => client.request(`/-/subscriptions/${queue}/${WORKERS}`, { query: { limit: 1 } })
+  while ((await (await show()).json()).pending_streams > 0);
+  const ended = performance.now()
+  stop.abort()
+  await working
+  return ended
 }
 
 /** @param {Job} job */
@@ -48,13 +57,14 @@ async function drainRedis({ queue, slots, size }) {
     }
   }
   await Promise.all(Array.from({ length: readers }, consume))
+  return performance.now()
 }
 
 /** @param {Job} job */
 async function drain(job) {
   const began = performance.now()
-  await (side === "headwater" ? drainPool(job) : drainRedis(job))
-  return [(performance.now() - began) / 1000]
+  const ended = await (side === "headwater" ? drainPool(job) : drainRedis(job))
+  return [(ended - began) / 1000]
 }
 
 /**

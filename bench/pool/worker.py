@@ -17,8 +17,8 @@ from redis.asyncio import Redis
 WORKERS = "workers"
 
 
-async def drain_pool(client: AsyncHeadwater, queue: str, count: int, slots: int) -> None:
-    """Runs a pool until `count` messages are handled and acknowledged."""
+async def drain_pool(client: AsyncHeadwater, queue: str, count: int, slots: int) -> float:
+    """Returns the time at which all messages were acknowledged, which is before the stop."""
     left, finished = count, asyncio.Event()
 
     async def handle(_name: str, batch: Batch) -> None:
@@ -30,9 +30,14 @@ async def drain_pool(client: AsyncHeadwater, queue: str, count: int, slots: int)
     pool = client.bucket(queue).subscription(WORKERS)
     working = asyncio.create_task(pool.work(handle, concurrency=slots))
     await finished.wait()
+    path = f"/-/subscriptions/{queue}/{WORKERS}"
+    while (await client.request("GET", path, params={"limit": "1"})).json()["pending_streams"]:
+        pass
+    ended = time.perf_counter()
     working.cancel()
     with contextlib.suppress(asyncio.CancelledError):
         await working
+    return ended
 
 
 async def drain_redis(client: Redis, queue: str, readers: int, size: int) -> None:
@@ -55,11 +60,12 @@ async def main(side: str, url: str) -> None:
         job = json.loads(line)
         began = time.perf_counter()
         if isinstance(client, AsyncHeadwater):
-            await drain_pool(client, job["queue"], job["count"], job["slots"])
+            ended = await drain_pool(client, job["queue"], job["count"], job["slots"])
         else:
             readers = job["slots"] if side == "redis" else 1
             await drain_redis(client, job["queue"], readers, job["size"] * job["slots"] // readers)
-        print(json.dumps([time.perf_counter() - began]), flush=True)
+            ended = time.perf_counter()
+        print(json.dumps([ended - began]), flush=True)
 
 
 asyncio.run(main(*sys.argv[1:]))

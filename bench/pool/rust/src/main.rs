@@ -5,7 +5,8 @@
 use std::io::stdin;
 use std::time::Instant;
 
-use futures_util::future::{ready, try_join_all};
+use futures_util::TryFutureExt as _;
+use futures_util::future::{ready, try_join, try_join_all};
 use headwater_client::{AsyncHeadwater, BoxError, Cancellation, Delivery, WorkOptions};
 use redis::aio::MultiplexedConnection;
 use serde::Deserialize;
@@ -27,10 +28,10 @@ struct Job {
 /// For each stream, its entries with their ids and fields.
 type RedisRead = Option<Vec<(String, Vec<(String, (String, Vec<u8>))>)>>;
 
-/// Runs a pool until all messages are handled and acknowledged.
-async fn drain_pool(client: &AsyncHeadwater, job: &Job) -> Result<(), BoxError> {
-    let (finished, mut left) = (Cancellation::new(), job.count);
-    let options = WorkOptions::default().concurrency(job.slots).until(finished.cancelled());
+/// Returns the time at which all messages were acknowledged, before the stop.
+async fn drain_pool(client: &AsyncHeadwater, job: &Job) -> Result<Instant, BoxError> {
+    let (finished, stop, mut left) = (Cancellation::new(), Cancellation::new(), job.count);
+    let options = WorkOptions::default().concurrency(job.slots).until(stop.cancelled());
     let handle = |Delivery { batch, .. }| {
         left -= batch.messages.len();
         if left == 0 {
@@ -39,7 +40,19 @@ async fn drain_pool(client: &AsyncHeadwater, job: &Job) -> Result<(), BoxError> 
         ready(batch.messages.iter().try_for_each(|message| parse(&message.0)))
     };
     let pool = client.bucket(&job.queue)?.subscription(WORKERS)?;
-    Ok(pool.work_with("bench", options, handle, |_, error| panic!("{error}")).await?)
+    let work = pool.work_with("bench", options, handle, |_, error| panic!("{error}"));
+    let watch = async {
+        finished.cancelled().await;
+        let path = format!("/-/subscriptions/{}/{WORKERS}?limit=1", job.queue);
+        loop {
+            let shown = client.request("GET", &path, &[], &[]).await?;
+            if serde_json::from_slice::<Value>(shown.body())?["pending_streams"] == 0 {
+                stop.cancel();
+                return Ok::<_, BoxError>(Instant::now());
+            }
+        }
+    };
+    Ok(try_join(work.err_into(), watch).await?.1)
 }
 
 async fn consume(
@@ -67,12 +80,11 @@ fn parse(message: &[u8]) -> Result<(), BoxError> {
     Ok(serde_json::from_slice::<Value>(message).map(drop)?)
 }
 
-async fn answer(drain: impl AsyncFn(&Job) -> Result<(), BoxError>) -> Result<(), BoxError> {
+async fn answer(drain: impl AsyncFn(&Job) -> Result<Instant, BoxError>) -> Result<(), BoxError> {
     for line in stdin().lines() {
         let job = serde_json::from_str(&line?)?;
         let began = Instant::now();
-        drain(&job).await?;
-        println!("[{}]", began.elapsed().as_secs_f64());
+        println!("[{}]", (drain(&job).await? - began).as_secs_f64());
     }
     Ok(())
 }
@@ -89,7 +101,7 @@ async fn run(side: &str, url: &str) -> Result<(), BoxError> {
     answer(async |Job { queue, slots, size, .. }| {
         let (readers, size) = if side == "redis" { (*slots, *size) } else { (1, slots * size) };
         let readers = (0..readers).map(|reader| consume(connection.clone(), queue, reader, size));
-        try_join_all(readers).await.map(drop)
+        try_join_all(readers).await.map(|_| Instant::now())
     })
     .await
 }
