@@ -48,7 +48,7 @@ def measure(store: Store, setup: Setup, rounds: int, seconds: float) -> None:
             "an awaited append, 1 writer": lambda: writers(1),
             "an awaited append, 4 writers": lambda: writers(4),
             "an awaited append, 64 writers": lambda: writers(64),
-            "independent appends, 300 a second": lambda: package("appends", 8),
+            "appends that are not awaited, 300 a second": lambda: package("appends", 8),
             "a token to its reader, 1 answer": lambda: package("answers", 1),
             "a token to its reader, 8 answers": lambda: package("answers", 8),
         }
