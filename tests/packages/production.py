@@ -35,6 +35,7 @@ def use_the_service(store: stores.Store):
         headwater create demo/wakes --content-type application/json
         headwater subscription create demo/mail --pattern 'order-*' --wake-stream wakes
         headwater subscription create demo/agents --pattern 'inbox.*' --pool
+        headwater create demo/inbox.a --content-type application/json --data '[1,2]'
         headwater backup --data-dir /var/lib/headwater /backup/headwater
         headwater create demo/notes --content-type text/plain --data later
         headwater create demo/numbers --content-type application/json --data '{{"n":1}}'
@@ -50,6 +51,7 @@ def runbook(store: stores.Store):
     script = script_of("docs/runbook.md")
     script = script.replace("streams.example.com", "localhost")
     script = script.replace("s3://acme-streams", store.url)
+    script = script.replace("agents --stream NAME", "agents --stream inbox.a --yes")
     for name, value in store.env.items():
         script = script.replace(f"{name}=…", f"{name}={value}")
     for content in ("later", '"n":1'):

@@ -98,9 +98,9 @@ async fn run(side: &str, url: &str) -> Result<(), BoxError> {
     let config = redis::AsyncConnectionConfig::new().set_response_timeout(None);
     let client = redis::Client::open(url)?;
     let connection = client.get_multiplexed_async_connection_with_config(&config).await?;
-    answer(async |Job { queue, slots, size, .. }| {
-        let (readers, size) = if side == "redis" { (*slots, *size) } else { (1, slots * size) };
-        let readers = (0..readers).map(|reader| consume(connection.clone(), queue, reader, size));
+    answer(async |Job { queue, slots, size: batch, .. }| {
+        let (readers, count) = if side == "redis" { (*slots, *batch) } else { (1, slots * batch) };
+        let readers = (0..readers).map(|reader| consume(connection.clone(), queue, reader, count));
         try_join_all(readers).await.map(|_| Instant::now())
     })
     .await
