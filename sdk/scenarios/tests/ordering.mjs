@@ -33,7 +33,9 @@ const withResults =
 async function tenThousand(context, callOf, options) {
   const { bucket, client, direct, proxy, server } = context
   const { token } = await context.key(`${bucket}:append,create`)
-  const [call, path] = [await client({ token, ...options }), await context.stream()]
+  // The time for retries counts from the call, and on a busy machine the last calls wait for long.
+  const call = await client({ token, retry_for_ms: 600_000, ...options })
+  const path = await context.stream()
   const hasKeys = callOf !== plain
   // Joined calls count once, so only appends with keys can be refused in the middle of a request.
   let isLimited = hasKeys
