@@ -55,6 +55,8 @@ pub struct ErrorDetails {
     pub retained_offset: Option<String>,
     pub snapshot_offset: Option<String>,
     pub closed: Option<bool>,
+    /// With STREAM_REPLACED: it is still the same stream, but a redaction has changed its messages.
+    pub redacted: Option<bool>,
     pub producer_epoch: Option<u64>,
     pub producer_expected_seq: Option<u64>,
     pub producer_received_seq: Option<u64>,
