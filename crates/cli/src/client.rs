@@ -49,10 +49,12 @@ pub(crate) const NO_RETENTION_RULE: &str = "none";
 pub(crate) const CONNECTIONS_MAX: usize = 128;
 /// More would keep the places of a server near its limit, while other requests wait for one.
 const IDLE_CONNECTIONS_MAX: usize = 8;
-/// An import keeps all its connections, since one commit ends many of its requests
-/// at once. It closes idle ones soon, so that its other requests get their places.
+/// The most streams that an import copies at a time. Each has a connection to both servers.
+pub(crate) const COPIES_MAX: usize = CONNECTIONS_MAX / 2;
+/// An import keeps a connection for each copy, since one commit ends many of its requests at once.
+/// It closes idle ones soon, so that its other requests get their places.
 const IDLE_IN_BULK: IdleConnections =
-    IdleConnections { max: CONNECTIONS_MAX, timeout: Duration::from_millis(250) };
+    IdleConnections { max: COPIES_MAX, timeout: Duration::from_millis(250) };
 
 /// The client of one server. Clones share their connections.
 #[derive(Debug, Clone)]

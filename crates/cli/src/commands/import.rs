@@ -15,7 +15,7 @@ use crate::address::StreamAddress;
 use crate::client::incarnation::Pin;
 use crate::client::selection::{Name, Namespace, Selection, prefix_needs_bucket};
 use crate::client::server_args::{Authorities, ServerArgs};
-use crate::client::{CONNECTIONS_MAX, Client, bucket, retry};
+use crate::client::{COPIES_MAX, Client, bucket, retry};
 use crate::copy::differences::namespace::NamespaceSettings;
 use crate::copy::original::Rules;
 use crate::copy::stream_reader::{Location, StreamReader};
@@ -151,9 +151,6 @@ struct Job {
     stream: StreamAddress,
     target: StreamAddress,
 }
-
-/// The most streams that are copied at a time. Each has a connection to both servers.
-const COPIES_MAX: usize = CONNECTIONS_MAX / 2;
 
 /// The most streams that wait for their copy.
 const QUEUED_MAX: usize = 1_000;
