@@ -8,8 +8,8 @@ set -euo pipefail
 cd "$(dirname "$0")/.."
 
 PARTS=(
-  azurite conformance deploy editing identity import injection lint minio node openapi providers
-  python reference runtimes site stock
+  azurite conformance deploy editing identity import injection lint minio node openapi outbox
+  providers python reference runtimes site stock
 )
 
 # vitest 4, which runs the conformance suite, needs it. Debian has it from release 13 on.
@@ -92,6 +92,7 @@ for part; do
       ;;
     minio) conda_packages tests/stores/conda-packages.txt .cache/stores ;;
     node) conda_packages .ci/conda-packages.txt .cache/node ;;
+    outbox) install pypi tests/outbox/requirements.txt .cache/outbox ;;
     providers | reference)
       npm_packages "tests/$part"
       install pypi "tests/$part/requirements.txt" ".cache/$part"

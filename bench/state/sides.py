@@ -9,8 +9,7 @@ from pathlib import Path
 
 from bench.harness.rust_worker import build_rust_worker
 from bench.object_store.node import Node
-
-from .postgres import postgres
+from tests.support.postgres import postgres
 
 HERE = Path(__file__).resolve().parent
 SDK = HERE.parents[1] / "sdk"

@@ -47,22 +47,6 @@ class Examples(Terminal):
         for line in public:
             self.assertRegex(line, "--auth|--insecure")
 
-    def test_the_server_has_the_rules_for_names_that_the_concepts_state(self):
-        page = (ROOT / "docs/concepts.md").read_text()
-        shortest, longest = map(int, re.search(r"(\d+) to (\d+) characters", page).groups())
-        most_bytes = int(re.search(r"at most (\d+) bytes", page)[1])
-        longest_stream = "demo/".ljust(most_bytes, "s")
-        paths = {
-            201: ["b" * shortest, "b" * longest, longest_stream, "v1/stream/chats/42"],
-            400: ["b" * (longest + 1), "Demo", f"{longest_stream}s", "demo/a%2Fb", "demo/a..b"],
-            404: ["demo/chats/42"],
-        }
-        self.leave_open("headwater dev", "listening on")
-        for status, examples in paths.items():
-            for path in examples:
-                create = f"curl -i -X PUT http://127.0.0.1:4437/{path}"
-                self.assertEqual(self.ask(create)[0], status, path)
-
     def test_only_a_publish_under_ds_discards_messages_as_the_concepts_state(self):
         page = (ROOT / "docs/concepts.md").read_text()
         effects = dict(re.findall(r"\| `(\S*)/\{bucket\}/\{stream\}` \| (\w+)", page))

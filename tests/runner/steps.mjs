@@ -920,6 +920,16 @@ const GROUPS = {
       needs: ["debug", "typescript_package", "python_package"],
       reads: ["sdk/python", "sdk/typescript"],
     },
+    outbox: {
+      purpose: "the guide's outbox in PostgreSQL loses and repeats no event despite kills",
+      seconds: 20,
+      run: [
+        "scripts/setup-tests.sh outbox",
+        ".cache/outbox/bin/python -m unittest discover -v -s tests/outbox",
+      ],
+      needs: ["debug"],
+      programs: ["pg_ctlcluster"],
+    },
     wallet: {
       purpose: "the wallet equals a model despite latency, dropped requests and kill -9",
       seconds: 120,

@@ -17,7 +17,7 @@ def postgres() -> Iterator[str]:
     """Yields its URL, without a database."""
     path = os.pathsep.join([os.environ["PATH"], *glob("/usr/lib/postgresql/*/bin")])
     if not shutil.which("initdb", path=path):
-        sys.exit("error: install PostgreSQL, or pass `--sides typescript python`")
+        sys.exit("error: PostgreSQL is not installed")
     # PostgreSQL refuses to run as root.
     user = "nobody" if os.getuid() == 0 else None
     port = free_port()
