@@ -3,11 +3,12 @@
 import argparse
 import os
 import platform
+import re
 import subprocess
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from pathlib import Path
 
-from .servers import BUILD_NAMES, ROOT
+from .servers import ROOT, build_name
 
 #: Rivals unless told otherwise, the raw results, and data while it is needed.
 OWN = ROOT / "bench" / ".cache"
@@ -41,10 +42,16 @@ def without_paths(arguments: Iterable[str]) -> list[str]:
 
 
 def revision(build: str | None) -> str:
-    """Headwater's commit, and how it was built."""
+    """The commit of the checkout, and how it was built."""
     commit = _output("git", "-C", str(ROOT), "rev-parse", "--short", "HEAD")
-    how = BUILD_NAMES[build] if build else "an unnamed build"
-    return f"Headwater {commit or 'of no known revision'} ({how})"
+    return f"Headwater {commit or 'of no known revision'} ({build_name(build)})"
+
+
+def version_and_commit(binary: Path) -> tuple[str, str]:
+    """What a binary says of itself. With `--binary`, the checkout may be at another commit."""
+    told = _output(str(binary), "--version")
+    version, commit = re.search(r"\d+\.\d+\.\d+", told), re.search(r"\b[0-9a-f]{7,40}\b", told)
+    return version[0] if version else "unknown", commit[0] if commit else "unknown"
 
 
 def machine(folder: Path) -> str:

@@ -4,10 +4,11 @@ from collections.abc import Iterator, Sequence
 from itertools import product
 
 from .chart import Bar, chart
-from .results import Measured, cpu_figure, middle
-from .servers import BUILD_NAMES, ROOT, SERVERS
+from .results import Measured, cpu_figure, middle, origin
+from .servers import ROOT, SERVERS
 from .table import UNITS, number, row, spread
-from .works import MEMORY, WORKS, Work
+from .verdicts import LEAD_MIN, RIVALS, VERDICTS, verdicts
+from .works import GUIDED_BUILD, MEMORY, WORKS, Work
 
 #: From here on other work on the machine may have changed the figures, and causes a warning.
 OTHERS_CORES_MAX = 0.3
@@ -32,7 +33,8 @@ shows the lowest and highest speed-up of all rounds, and the CPU speed-up compar
 operation. `ds-rust` has neither TLS nor compression, so it runs behind nginx where a workload needs
 them.
 
-{build}
+The figures in this table are from {origin}.
+The [method](#method) names the commit and the machine.
 
 | workload | Headwater | rival | its result | speed-up | range | CPU speed-up | memory MB | its MB |
 | --- | ---: | --- | ---: | ---: | ---: | ---: | ---: | ---: |"""
@@ -44,10 +46,28 @@ keeps the newest messages in a [cache of its own](reference/memory.md#caches-and
 `--memory` reduces.
 
 The first replay of a chat is averaged over chats that are up to four minutes old. Headwater reads
-them from [its cache or a segment](reference/memory.md#replays-of-chats).
+them from [its cache or a segment](reference/memory.md#replays-of-chats). The last section also
+times a chat that was written a moment ago.
 
 Append rates depend heavily on the machine, and the advantage over `ds-rust` can vanish, so measure
 them on your own hardware.
+"""
+
+COMPARISON = """## Where Headwater leads and trails
+
+Headwater *leads* in a topic if it was at least {lead} times as good in every round of each of its
+workloads, because a smaller advantage can vanish on another machine. It *trails* if it was worse in
+every round of one workload, by any amount. The rest is *about equal*.
+
+{table}
+"""
+
+GUIDED = """## The profile-guided build
+
+`cargo install` makes a plain release build. `scripts/package` makes a
+[profile-guided build](install.md#optimised-build) instead, which takes much longer to compile.
+
+{table}
 """
 
 METHOD = """## Method
@@ -88,9 +108,10 @@ def leading_page(results: Sequence[Measured], details: str, image: str) -> str:
     rows = [line for measured in leading for line in _leading_rows(measured)]
     names = {name for measured in results for name in _published_servers(measured)}
     servers = [row(it.name, it.what) for it in SERVERS.values() if it.name in names]
-    introduction = LEADING.format(details=details, build=_build(results))
+    introduction = LEADING.format(details=details, origin=origin(leading or results))
     parts = [introduction, *rows, "", REMARKS.format(image=image)]
-    parts += [*_notes(leading), METHOD, *_setups(results), ""]
+    parts += [*_notes(leading), _comparison(results), _guided_build(results)]
+    parts += [METHOD, *_setups(results), ""]
     return "\n".join([*parts, "| server | |", "| --- | --- |", *servers, ""])
 
 
@@ -134,13 +155,27 @@ def join_page(servers: str, interfaces: str) -> str:
     return f"{servers.rstrip()}\n\n{interfaces}".rstrip() + "\n"
 
 
-def _build(results: Sequence[Measured]) -> str:
-    build = "the [profile-guided build](install.md#optimised-build)"
-    count = sum(BUILD_NAMES["packages"] in measured.setup.versions for measured in results)
-    if count == len(results):
-        return f"All figures come from {build}."
-    which = "Only some figures come" if count else "No figure here comes"
-    return f"{which} from {build}.\nThe [runs](#method) name their builds."
+def _comparison(results: Sequence[Measured]) -> str:
+    rows = [row("rival", *VERDICTS), row(*["---"] * 4)]
+    for rival in RIVALS:
+        topics = verdicts(rival, results).values()
+        rows += [row(rival.name, *map(", ".join, topics))] if any(topics) else []
+    return COMPARISON.format(lead=LEAD_MIN, table="\n".join(rows))
+
+
+def _guided_build(results: Sequence[Measured]) -> str:
+    rows = []
+    for measured in results:
+        work = WORKS[measured.work]
+        figure = work.figures[0]
+        if gains := [1 / lead for lead in measured.leads(GUIDED_BUILD, figure) if lead]:
+            values = (measured.figure(name, figure) for name in ("headwater", GUIDED_BUILD))
+            cells = map(number, (*values, middle(gains)))
+            rows.append(row(_title(work, figure), *cells, spread(gains)))
+    if not rows:
+        return GUIDED.format(table="This run has not compared the two builds.")
+    headings = row("workload", "Headwater", "profile-guided", "its speed-up", "range")
+    return GUIDED.format(table="\n".join([headings, row("---", *["---:"] * 4), *rows]))
 
 
 def _title(work: Work, figure: str) -> str:
@@ -176,7 +211,7 @@ def _further_servers(measured: Measured, figure: str) -> list[str]:
     """The servers whose result for `figure` is not on the first page."""
     work = WORKS[measured.work]
     shown = ("headwater", *work.leading_rivals) if figure in work.leading_figures else ()
-    return [name for name in _published_servers(measured) if name not in shown]
+    return [name for name in _published_servers(measured) if name not in (*shown, GUIDED_BUILD)]
 
 
 def _further_figures(measured: Measured) -> list[str]:

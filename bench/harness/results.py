@@ -7,7 +7,7 @@ from pathlib import Path
 from statistics import median
 from typing import Any
 
-from .servers import SERVERS
+from .servers import SERVERS, build_name
 from .works import CPU, WORKS, Work
 
 #: What `headwater bench --json` has printed for one server in one round.
@@ -23,6 +23,9 @@ class Setup:
     versions: str
     machine: str
     seconds: float
+    #: The version that the binary names, and its key in `BUILD_NAMES` if that is known.
+    version: str = "unknown"
+    build: str | None = None
 
 
 @dataclass(frozen=True)
@@ -72,6 +75,12 @@ def load(folder: Path) -> list[Measured]:
     files = (folder / f"{name}.json" for name in WORKS)
     saved = (json.loads(file.read_text(encoding="utf-8")) for file in files if file.exists())
     return [Measured(it["work"], Setup(**it["setup"]), it["rounds"]) for it in saved]
+
+
+def origin(results: Iterable[Measured]) -> str:
+    """Names each version and build of Headwater that has contributed to `results`."""
+    names = (f"{build_name(it.setup.build)} of version {it.setup.version}" for it in results)
+    return " and ".join(dict.fromkeys(names))
 
 
 def cpu_figure(work: Work) -> str:

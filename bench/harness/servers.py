@@ -26,10 +26,12 @@ REDIS_SETTINGS = (
 
 #: The choices of `--build`, as the pages name them.
 BUILD_NAMES = {
+    "release": "a plain release build",
+    "dist": "a build with `--profile dist`",
     "packages": "the profile-guided build",
-    "dist": "`--profile dist`, not profile-guided",
-    "release": "`--release`, not profile-guided",
 }
+#: What `cargo install` makes, and so what a reader of the README gets.
+DEFAULT_BUILD = "release"
 
 #: What has to be on the `PATH` for a server.
 PROGRAMS = {"redis": "redis-server", "nginx": "nginx", "ds-rust+nginx": "nginx"}
@@ -52,7 +54,7 @@ SERVERS = {
     server.name: server
     for server in [
         Server("headwater", "the build that the table above names"),
-        Server("headwater-release", "the same, built with `--release` as by `cargo install`"),
+        Server("headwater-pgo", "the same code in the profile-guided build of `scripts/package`"),
         Server("headwater-before", ""),
         Server("ds-rust", f"crate `durable-streams` {DS_RUST_VERSION}, durable mode (its default)"),
         Server(
@@ -64,6 +66,10 @@ SERVERS = {
         Server("nginx", "an upper bound: one nginx process sends Headwater's response as a file"),
     ]
 }
+
+
+def build_name(build: str | None) -> str:
+    return BUILD_NAMES[build] if build else "an unnamed build"
 
 
 class NotThere(Exception):
@@ -78,6 +84,7 @@ class Installation:
         self.cache = cache.resolve()
         self.before = before and before.resolve()
         self.target = Path(os.environ.get("CARGO_TARGET_DIR") or ROOT / "target").resolve()
+        self._profile_guided: Path | None = None
 
     @property
     def headwater(self) -> Path | None:
@@ -92,17 +99,15 @@ class Installation:
             raise NotThere(f"{program} is not installed")
         if name.startswith("ds-rust"):
             self._install_ds_rust()
-        elif name == "headwater-release":
-            _run(["cargo", "build", "--release", "--locked", "--bin", "headwater"], cwd=ROOT)
+        elif name == "headwater-pgo":
+            self._profile_guided = self._build_profile_guided()
 
     def build(self, kind: str) -> None:
         """Headwater, which is also the client of every measurement."""
         if self.binary is not None:
             return
         if kind == "packages":
-            _run([ROOT / "scripts" / "package-build"])
-            host = subprocess.check_output(["rustc", "--print", "host-tuple"], text=True).strip()
-            self.binary = self.target / "packages" / host / "dist" / "headwater"
+            self.binary = self._build_profile_guided()
         else:
             _build("headwater", kind)
             self.binary = self.target / kind / "headwater"
@@ -114,8 +119,8 @@ class Installation:
         match name:
             case "headwater":
                 return [self.headwater, *serve]
-            case "headwater-release":
-                return [self.target / "release" / "headwater", *serve]
+            case "headwater-pgo":
+                return [self._profile_guided, *serve]
             case "headwater-before":
                 return [self.before, *serve]
             case "redis":
@@ -126,6 +131,11 @@ class Installation:
             case "ds-rust":
                 return [self._ds_rust, "--port", str(port), "--data-dir", data]
         raise NotThere(f"no server is named {name}")
+
+    def _build_profile_guided(self) -> Path:
+        _run([ROOT / "scripts" / "package-build"])
+        host = subprocess.check_output(["rustc", "--print", "host-tuple"], text=True).strip()
+        return self.target / "packages" / host / "dist" / "headwater"
 
     @property
     def _ds_rust(self) -> Path:

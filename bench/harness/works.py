@@ -53,8 +53,8 @@ class Work:
 RIVAL = ("ds-rust",)
 #: The rival has neither TLS nor compression.
 PROXIED_RIVAL = ("ds-rust+nginx",)
-#: The build of `cargo install`. It does the works whose figures the README has.
-PLAIN_BUILD = "headwater-release"
+#: The profile-guided build does the works whose figures the README has.
+GUIDED_BUILD = "headwater-pgo"
 RATE = ("appends_per_s",)
 
 
@@ -115,7 +115,7 @@ DOCUMENT = Work(
     "Open a real document: its history as a JSON snapshot, and 100 edits",
     f"document --trace {TRACE} --messages 100",
     ("readers_per_s",),
-    ("nginx", PLAIN_BUILD),
+    ("nginx", GUIDED_BUILD),
 )
 NEWCOMER = Work(
     "newcomer",
@@ -138,7 +138,7 @@ WORKS = {
             "Append 256 B to 64 streams, 64 connections",
             "append --connections 64 --streams 64 --size 256",
             RATE,
-            (*RIVAL, PLAIN_BUILD, "redis"),
+            (*RIVAL, GUIDED_BUILD, "redis"),
             {"redis": "append-many --connections 64 --streams 64 --size 256 --batch 1"},
             takes_warm_up=True,
             leading_rivals=(*RIVAL, "redis"),
@@ -175,7 +175,7 @@ WORKS = {
             "append-batch",
             "Append 256 B in batches of 100",
             "--connections 64 --streams 64 --size 256 --batch 100",
-            others=(PLAIN_BUILD,),
+            others=(GUIDED_BUILD,),
         ),
         Work(
             "append-tls",
@@ -218,7 +218,7 @@ WORKS = {
             "Deliver to 1,000 SSE readers of one stream",
             "fan-out --readers 1000 --rate 10",
             ("p99_ms",),
-            (*RIVAL, PLAIN_BUILD),
+            (*RIVAL, GUIDED_BUILD),
             takes_warm_up=True,
             leading_rivals=RIVAL,
         ),

@@ -1,28 +1,31 @@
-"""The last section of both pages of benchmarks: ratios on the first, the rest on the second."""
+"""The last section of both pages of benchmarks: the results, and their method."""
 
-from collections.abc import Callable, Iterator, Sequence
-from itertools import groupby
+from collections.abc import Callable, Sequence
 
 from bench.harness.pages import INTERFACES_HEADING
-from bench.harness.table import number, spread
+from bench.harness.table import number
 
 from .results import Row
 from .tables import amount, table
-from .tasks import CLIENTS, PACKAGE_TASKS, PACKAGES, PUBLISHED_SIZES, TASKS, WITH_RIVAL, sides_of
+from .tasks import PACKAGE_TASKS, PACKAGES, PUBLISHED_SIZES, TASKS, WITH_RIVAL, sides_of
 
 SMALL, LARGE = PUBLISHED_SIZES
 PUBLISHED_SIDES = ("ours", "rival", "floor")
+RIVALLED = [client for client in PACKAGES if client in WITH_RIVAL]
 
 LEADING = """{heading}
 
 These tables time what an application calls. The rival is `ds-rust` with the official client of the
 same language. The floor is the package's HTTP library plus JSON, with no retries and no protection
-against duplicates. The second page has the [times, small inputs and the method]({details}).
+against duplicates. The second page has the [method]({details}).
+The figures are from {origin}.
 
 This is the speed-up over the rival. Below 1 the rival wins, which it does in {lost} of the
 {compared} cases; those are bold. crates.io has no official client, so Rust has only a floor.
 
 {speed_ups}
+
+With a twentieth of each input, the rival wins in {lost_small} of these cases.
 
 This is Headwater's time as a multiple of the floor, so less is better.
 
@@ -42,7 +45,8 @@ gzipped, or {rival} kB of the official client.
 
 DETAILS = """{heading}
 
-`bench/interfaces/run --pages` measures these results and [their summary]({leading}).
+`bench/interfaces/run --pages` measures [the packages and commands]({leading}),
+and prints the time of each side.
 
 - The messages are seeded JSON of about 100 bytes: edits, pieces of prose in several scripts, and
   events. A message of 1 MB has prose and 2,000 of those. The small input is a twentieth of the
@@ -65,11 +69,6 @@ DETAILS = """{heading}
   gets each in one append. A repeated replay follows at least two others. With gzip, `ds-rust` runs
   behind nginx, and the CPU time is that of both.
 
-The times are for the large input, and the last two columns for the small one. In the rows that
-compare CPU time, all times are CPU time.
-
-{rows}
-
 {setups}
 """
 
@@ -85,11 +84,17 @@ def missing(results: Sequence[Row]) -> list[str]:
     ]
 
 
+def lost_cases(results: Sequence[Row], size: str = LARGE) -> tuple[int, int]:
+    """In how many tasks of the packages the rival wins, and how many have a rival."""
+    rows = (it for it in results if it.size == size and it.client in RIVALLED)
+    speed_ups = [ratio for it in rows if (ratio := it.ratio("rival", "ours"))]
+    return sum(ratio < 1 for ratio in speed_ups), len(speed_ups)
+
+
 def leading_section(results: Sequence[Row], details: str) -> str:
     """`details` is the link to the section on the second page."""
     large = [it for it in results if it.size == LARGE]
-    rivalled = [client for client in PACKAGES if client in WITH_RIVAL]
-    speed_ups = [it.ratio("rival", "ours") for it in large if it.client in rivalled]
+    lost, compared = lost_cases(results)
     commands = [
         [it.title, amount(it, "ours"), amount(it, "floor"), _over_floor(it)]
         for it in large
@@ -104,9 +109,11 @@ def leading_section(results: Sequence[Row], details: str) -> str:
     return LEADING.format(
         heading=INTERFACES_HEADING,
         details=details,
-        lost=sum(it < 1 for it in speed_ups if it),
-        compared=sum(it is not None for it in speed_ups),
-        speed_ups=_by_package(large, rivalled, _speed_up),
+        origin=" and ".join(dict.fromkeys(it.revision for it in large)),
+        lost=lost,
+        compared=compared,
+        lost_small=lost_cases(results, SMALL)[0],
+        speed_ups=_by_package(large, RIVALLED, _speed_up),
         floors=_by_package(large, list(PACKAGES), _over_floor),
         commands=table(["command", "ms", "floor ms", "multiple of the floor"], commands),
         replays=table(["task", "µs a chat", "rival's µs", "speed-up"], replays),
@@ -117,14 +124,11 @@ def leading_section(results: Sequence[Row], details: str) -> str:
 
 def details_section(results: Sequence[Row], leading: str) -> str:
     """`leading` is the link to the section on the first page."""
-    headings = ["client", "task", "ms", "CPU ms", "rival's ms", "floor ms", "range of the speed-up"]
-    headings += ["small: speed-up", "small: multiple of the floor"]
     timed = [it for it in results if it.size in PUBLISHED_SIZES and it.client != "browser"]
     setups = dict.fromkeys((*it.setup, str(len(it.rounds))) for it in timed)
     return DETAILS.format(
         heading=INTERFACES_HEADING,
         leading=leading,
-        rows=table(headings, _detailed_rows(timed), labels=2),
         setups=table(["run", "date", "version", "machine", "rounds"], setups, labels=4),
     )
 
@@ -155,18 +159,3 @@ def _by_package(results: Sequence[Row], clients: Sequence[str], cell: Callable[[
         for task in PACKAGE_TASKS
     ]
     return table(["task", *(PACKAGES[it] for it in clients)], [it for it in rows if any(it[1:])])
-
-
-def _detailed_rows(results: Sequence[Row]) -> Iterator[list[str]]:
-    for _, (small, large) in groupby(results, lambda it: (it.client, it.task)):
-        yield [
-            CLIENTS[large.client],
-            large.title,
-            amount(large, "ours"),
-            amount(large, "ours", "cpu_seconds"),
-            amount(large, "rival"),
-            amount(large, "floor"),
-            spread(large.ratios("rival", "ours")),
-            _speed_up(small),
-            _over_floor(small),
-        ]

@@ -30,6 +30,10 @@ class Row:
     def title(self) -> str:
         return self.definition.title_in(self.size)
 
+    @property
+    def revision(self) -> str:
+        return self.setup[2]
+
     def median(self, side: str, figure: str | None = None) -> float | None:
         figure = figure or self.definition.figure
         return middle(it[side][figure] for it in self.rounds if figure in it.get(side, {}))

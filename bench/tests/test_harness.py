@@ -11,12 +11,13 @@ from bench.harness import busy_replay, readme
 from bench.harness.measure import arguments_of, turns
 from bench.harness.pages import details_page, leading_chart, leading_page, noise_warnings, with_works
 from bench.harness.results import Measured, Setup, load
-from bench.harness.servers import BUILD_NAMES, ROOT, SERVERS
+from bench.harness.servers import ROOT, SERVERS
 from bench.harness.table import comparison
+from bench.harness.verdicts import EQUAL, LEADS, RIVALS, TRAILS, verdicts
 from bench.harness.works import PARTS, WORKS
 from tests.support.issuer import plain_signature
 
-SETUP = Setup("bench/run", "today", "Headwater abc", "a machine", 2.0)
+SETUP = Setup("bench/run", "today", "Headwater abc", "a machine", 2.0, "1.2.3", "release")
 
 
 def measured(work, *rounds, **costs):
@@ -92,7 +93,8 @@ class PageTest(unittest.TestCase):
 
     def test_the_first_page_and_its_chart_have_about_ten_rows(self):
         results = [measured(it.name, dict.fromkeys(it.servers, 777)) for it in WORKS.values()]
-        rows = [line for line in first_page(*results).splitlines() if "| 777 |" in line]
+        table = first_page(*results).split("\n## ")[0]
+        rows = [line for line in table.splitlines() if "| 777 |" in line]
         self.assertIn(len(rows), range(8, 14))
         self.assertEqual(leading_chart(results).count("bold"), len(PARTS["leading"]))
 
@@ -119,12 +121,22 @@ class PageTest(unittest.TestCase):
         self.assertIn("\n| ds-rust |", page)
         self.assertNotIn("\n| redis |", page)
 
-    def test_the_page_says_whether_it_shows_the_build_of_the_packages(self):
-        other = measured("create", {"headwater": 1})
-        packaged = replace(other, setup=replace(SETUP, versions=BUILD_NAMES["packages"]))
-        self.assertIn("All figures come from the [profile-guided", first_page(packaged))
-        self.assertIn("Only some figures come from", first_page(packaged, other))
-        self.assertIn("No figure here comes from", first_page(other))
+    def test_the_page_names_each_build_that_it_shows(self):
+        plain = measured("create", {"headwater": 1})
+        guided = replace(plain, setup=replace(SETUP, version="1.0.0", build="packages"))
+        self.assertIn("are from a plain release build of version 1.2.3.", first_page(plain))
+        both = "1.2.3 and the profile-guided build of version 1.0.0."
+        self.assertIn(both, first_page(plain, guided))
+        unnamed = replace(plain, setup=replace(SETUP, build=None))
+        self.assertIn("are from an unnamed build", first_page(unnamed))
+
+    def test_the_profile_guided_build_has_a_table_of_its_own(self):
+        values = {"headwater": 40, "headwater-pgo": 50}
+        results = [measured("append-batch", values), measured("fan-out", values)]
+        self.assertIn("100: messages/s | 40 | 50 | 1.25 |", first_page(*results))
+        self.assertIn("p99 ms | 40 | 50 | 0.8 |", first_page(*results))
+        self.assertNotIn("pgo", second_page(*results))
+        self.assertIn("has not compared", first_page(measured("fan-out", {"headwater": 40})))
 
     def test_the_chart_has_proportional_bars(self):
         image = leading_chart([measured("create", {"headwater": 40, "ds-rust": 10, "redis": 5})])
@@ -142,13 +154,56 @@ class PageTest(unittest.TestCase):
         self.assertEqual(told, with_works(told))
         self.assertIn("| `create` | 3 | `create --connections 64 --streams 100000` |", told)
 
-    def test_the_readme_gets_its_four_figures(self):
-        before = (ROOT / "README.md").read_text()
-        figures = {"headwater": 7777, "headwater-release": 7777 / 4}
-        after = readme.with_figures(before, [measured(it, figures) for it in WORKS])
-        changed = [line for line in after.splitlines() if line not in before]
-        cells = [line.split("|", 2)[2] for line in changed]
-        self.assertEqual(cells, [" 7,777 per second | 0.25 |"] * 3 + [" 7,777 ms | 4.00 |"])
+
+class VerdictTest(unittest.TestCase):
+    def verdict(self, *results):
+        found = verdicts(RIVALS[0], results)
+        return [verdict for verdict, topics in found.items() if topics]
+
+    def test_a_lead_or_a_loss_has_to_hold_in_every_round(self):
+        cases = [((13, 20), LEADS), ((12, 20), EQUAL), ((5, 10), EQUAL), ((9.9, 9.8), TRAILS)]
+        for ours, expected in cases:
+            create = measured("create", *({"headwater": it, "ds-rust": 10} for it in ours))
+            self.assertEqual(self.verdict(create), [expected], ours)
+
+    def test_one_lost_work_loses_its_topic_and_a_missing_one_leaves_it_open(self):
+        won = measured("busy-chat", {"headwater": 1, "ds-rust": 10})
+        lost = measured("busy-chat-store", {"headwater": 11, "ds-rust": 10})
+        self.assertEqual(self.verdict(won, lost), [TRAILS])
+        self.assertEqual(self.verdict(won), [])
+
+    def test_each_work_of_a_topic_has_its_rival_once(self):
+        for rival in RIVALS:
+            for work in (work for topic in rival.topics for work in topic.works):
+                self.assertEqual(len({*rival.servers} & {*WORKS[work].servers}), 1, work)
+
+
+class ReadmeTest(unittest.TestCase):
+    BEFORE = (ROOT / "README.md").read_text()
+
+    def written(self, values):
+        return readme.with_figures(self.BEFORE, [measured(it, values) for it in WORKS])
+
+    def test_it_gets_the_figures_and_the_name_of_the_measured_build(self):
+        after = self.written({"headwater": 7777, "headwater-pgo": 8888})
+        self.assertEqual((after.count("| 7,777 per second |"), after.count("| 7,777 ms |")), (3, 1))
+        self.assertNotIn("8,888", after)
+        self.assertIn("are from a plain release build of version 1.2.3.", after)
+        self.assertNotIn("Against", after)
+
+    def test_it_says_where_headwater_leads_and_trails(self):
+        after = self.written({"headwater": 20, "redis": 10})
+        told = "Headwater leads in single appends and batches, but trails in live delivery.\n"
+        self.assertIn(f"Against Redis Streams, {told}", after)
+        self.assertIn("Headwater is about equal.", self.written({"headwater": 10, "redis": 10}))
+
+    def test_the_other_sections_stay(self):
+        after = self.written({"headwater": 1})
+        self.assertEqual(after.split(readme.HEADING)[0], self.BEFORE.split(readme.HEADING)[0])
+        self.assertEqual(after.split(readme.PACKAGES)[1], self.BEFORE.split(readme.PACKAGES)[1])
+
+    def test_it_gets_the_number_of_cases_that_the_packages_lose(self):
+        self.assertIn("[3 of 77 cases]", readme.with_lost_cases(self.BEFORE, 3, 77))
 
 
 class CredentialsTest(unittest.TestCase):

@@ -105,9 +105,23 @@ class PagesTest(unittest.TestCase):
     def test_another_version_is_printed_but_not_published(self):
         results = all_results()
         self.assertIn("| typescript | append | small | 200 | 800 | 600 |", all_figures(results))
-        section = pages.details_section(results, "first.md")
-        self.assertIn("| create 300 streams | 200 | 200 | 600 | 100 |  | 3 | 2 |", section)
+        section = pages.leading_section(results, "details.md")
+        self.assertIn("| `ls`, 20,000 streams | 200 | 100 | 2 |", section)
         self.assertNotIn("800", section)
+
+    def test_losses_with_small_inputs_are_counted_apart(self):
+        def with_a_fast_rival(row):
+            is_lost = row.size == "small" and row.task == "append"
+            return measured(row.client, row.definition, row.size, rival=0.1) if is_lost else row
+
+        results = [with_a_fast_rival(row) for row in all_results()]
+        self.assertEqual(pages.lost_cases(results), (1, 36))
+        self.assertIn("the rival wins in 4 of these", pages.leading_section(results, "details.md"))
+
+    def test_both_pages_name_what_was_measured(self):
+        results = all_results()
+        self.assertIn("are from Headwater abc.", pages.leading_section(results, "details.md"))
+        self.assertIn("| Headwater abc | a machine | 1 |", pages.details_section(results, "a.md"))
 
     def test_the_pages_wait_for_each_size_and_side(self):
         first, *others = all_results()

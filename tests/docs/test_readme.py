@@ -17,18 +17,7 @@ from tests.docs.terminal import ROOT, Terminal, block, code_blocks, set_up
 README = (ROOT / "README.md").read_text()
 START = "cargo run --profile trial -- dev"
 GREETINGS = "curl -X PUT http://127.0.0.1:4437/demo/greetings"
-#: The README's name for each workload that it compares with `ds-rust`, and the benchmarks' name.
-WORKLOADS = {
-    "creating streams": "Create streams",
-    "loading a document": "Load a real document",
-    "long uncompressed reads": "Read 256 MiB",
-    "TLS": "Append 256 B with TLS",
-    "appends without TLS": "Append 256 B to 64 streams",
-    "reads with gzip": "Replay chats that were written token by token, with gzip",
-    "live delivery": "Deliver to 1,000 SSE readers",
-    "uncompressed replays": "Replay chats that were written token by token:",
-    "a chat's first replay with an object store": "written, with --durable-in",
-}
+BENCHMARKS = (ROOT / "docs/benchmarks.md").read_text()
 
 
 def setUpModule():
@@ -76,23 +65,26 @@ class Readme(Terminal):
 
     def test_its_figures_are_those_of_the_benchmarks(self):
         page = "".join(path.read_text() for path in ROOT.glob("docs/**/benchmarks.md"))
-        figures = re.findall(r"^\|.*\| ([\d,.]+) [a-z ]+\| [\d.]+ \|$", README, re.M)
+        figures = re.findall(r"^\|.*\| ([\d,.]+) (?:per second|ms) \|$", README, re.M)
         self.assertEqual(len(figures), 4)
         for figure in figures:
             self.assertIn(f"| {figure} |", page, "the README has figures of an older run")
 
-    def test_its_comparison_follows_its_rule(self):
-        (lead,) = map(float, re.findall(r"at least ([\d.]+) times as good in every round", README))
-        (verdicts,) = re.findall(r"^\| the Rust server `durable-streams` \| (.*) \|$", README, re.M)
-        leads, equal, trails = (cell.split(", ") for cell in verdicts.split(" | "))
-        self.assertCountEqual([*leads, *equal, *trails], [*WORKLOADS, "memory use"])
-        rows = (ROOT / "docs/benchmarks.md").read_text().splitlines()
-        for name, workload in WORKLOADS.items():
-            (row,) = [row for row in rows if workload in row and "| ds-rust" in row]
-            median, extremes = (cell.strip() for cell in row.split("|")[5:7])
-            speed_ups = [float(it) for it in (extremes or median).split(" to ")]
-            verdict = leads if min(speed_ups) >= lead else trails if max(speed_ups) < 1 else equal
-            self.assertIn(name, verdict)
+    def test_its_comparison_is_that_of_the_benchmarks(self):
+        table = BENCHMARKS.split("| Headwater trails in |\n")[1].split("\n\n")[0]
+        rows = [[cell.strip() for cell in row.split("|")[1:-1]] for row in table.splitlines()[1:]]
+        sentences = dict(re.findall(r"^Against (.*?), Headwater (.*)\.$", README, re.M))
+        self.assertEqual(list(sentences), [rival for rival, *_ in rows])
+        self.assertEqual(len(rows), 2)
+        for rival, leads, _equal, trails in rows:
+            told = dict(re.findall(r"(leads|trails) in (.*?)(?:, but |$)", sentences[rival]))
+            lists = [told.get(verb, "").replace(" and ", ", ") for verb in ("leads", "trails")]
+            self.assertEqual(lists, [leads, trails])
+
+    def test_it_counts_the_lost_cases_as_the_benchmarks_do(self):
+        counts = re.findall(r"it does in (\d+) of the\s(\d+) cases", BENCHMARKS)
+        self.assertEqual(re.findall(r"\[(\d+) of (\d+) cases\]", README), counts)
+        self.assertEqual(len(counts), 1)
 
 
 if __name__ == "__main__":
