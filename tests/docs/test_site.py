@@ -28,12 +28,15 @@ QUESTIONS = {
     "does it support mTLS?": "operations.html",
     "how do I enable CORS?": "clients.html#cors",
     "are messages ordered?": "concepts.html#message-ordering",
-    "how big can a message be?": "concepts.html#message-size",
+    "how big can a message be?": "concepts.html#names-and-sizes",
     "how do I delete old messages?": "concepts.html#delete-old-messages",
     "how do I read from the beginning?": "http.html#read",
-    "how do I change the port?": "install.html#change-the-port",
-    "how do I add a password?": "install.html#keys-instead-of-passwords",
+    "how do I change the port?": "configuration.html#configuration",
+    "how do I add a password?": "access.html#access-control",
     "how do I list streams?": "http.html#create-buckets-and-list-streams",
+    "how do I write to PostgreSQL and a stream?": "outbox.html",
+    "how do I give staff other rights?": "roles.html",
+    "what do I do after a 410?": "concepts.html#after-a-410",
     "can I edit a message?": "concepts.html#messages-are-immutable",
 }
 needs_programs = unittest.skipUnless((ROOT / ".cache/site/bin").exists(), "mdbook is not installed")

@@ -87,8 +87,8 @@ pub(crate) struct Access {
     jwt_iat_offset: Option<DurationArg>,
 
     /// JWT claim that lists scopes, separated by spaces. With `none`, only --jwt-scope and
-    /// --jwt-scope-stream grant access [default: `none` with one of those two, otherwise the claims
-    /// `scope` and `scp`].
+    /// --jwt-scope-stream grant access [default: `none` if --jwt-scope or --jwt-scope-stream is
+    /// set, otherwise the claims `scope` and `scp`].
     #[arg(
         long, env = "HEADWATER_JWT_SCOPE_CLAIM", value_name = "NAME|none",
         value_parser = ScopeClaim::parse, requires = "jwt_keys", help_heading = ACCESS,
