@@ -1,6 +1,6 @@
 """A cluster of the previous release is upgraded to this build, and rolled back, under load.
 
-The first alarm, which ends rollbacks, waits for the last node of version 0.13.0.
+The first alarm or redaction, which ends rollbacks, waits for the last node of version 0.13.0.
 """
 
 import json
@@ -88,6 +88,25 @@ class Upgrade(RollingTest):
         wait_until("the first alarm", is_accepted)
         (wake,) = post(200, owner, "claim", {"worker": "w", "limit": 2})["wakes"]
         self.assertTrue(wake["alarm_due"])
+        self.assertIn("need a newer program", self.old_tool(*status).stderr)
+
+    @unittest.skipUnless(previous.VERSION == "0.13.0", "each later version has redactions")
+    def test_the_first_redaction_waits_for_the_old_standby_which_then_refuses_the_store(self):
+        owner = self.node("owner")
+        standby = self.node("standby", binary=OLD)
+        status = ("cluster", "status", self.url)
+        wait_until("the old node", lambda: "0.13.0" in self.tool(*status).stdout)
+        self.expect(201, owner, "PUT", "/demo/a", b'"pin"', JSON)
+
+        def redact():
+            body = json.dumps({"ranges": [{"offset": 1, "length": 3}]})
+            return owner.ask("POST", "/demo/a/redactions", body, JSON)
+
+        self.assert_problem(redact(), 409, code="UPGRADE_INCOMPLETE")
+        self.assertEqual(read_all(standby, "/demo/a"), b'["pin"]')
+        self.assertEqual(standby.stop(), 0)
+        self.assertEqual(self.old_tool(*status).returncode, 0)
+        wait_until("the first redaction", lambda: redact().status == 200)
         self.assertIn("need a newer program", self.old_tool(*status).stderr)
 
     def old_tool(self, *arguments):

@@ -81,9 +81,11 @@ class Freeze(FixtureTest):
             (f"POST /-/subscriptions/{bucket}/agents/claim", '-d {"worker":"w","limit":1}'),
             (f"PUT /{bucket}/inbox.b", "-d 1"),
             (f"POST /-/subscriptions/{bucket}/agents/seek", f"-d {json.dumps(alarm)}"),
+            (f"PUT /{bucket}/note", '-d "pin"'),
+            (f"POST /{bucket}/note/redactions", '-d {"ranges":[{"offset":1,"length":3}]}'),
         ]:
             self.send(server, f"{write}{AS_ROOT}{JSON} {rest}")
-        paths = ["streams", "orders", "orders/attrs", "orders/bootstrap", "fork"]
+        paths = ["streams", "orders", "orders/attrs", "orders/bootstrap", "fork", "note"]
         paths = [f"/{bucket}/{path}" for path in paths]
         paths += [f"/-/limits/{bucket}"]
         paths += [f"/-/subscriptions/{bucket}/{name}" for name in ("jobs", "agents")]

@@ -19,7 +19,7 @@ pub struct Problem {
     pub request_id: Option<String>,
     /// The append for which an atomic request has failed.
     pub index: Option<u64>,
-    /// The stream of that append.
+    /// The stream of that append, or the path of the stream whose snapshot blocks a redaction.
     pub stream: Option<String>,
     /// Some streams of a bucket.
     pub listed_streams: Option<Vec<String>>,

@@ -50,6 +50,7 @@ impl State {
             Entry::LimitsSet { bucket, limits } => self.apply_limits_set(bucket, **limits),
             Entry::UsageAdded { bucket, usage } => self.apply_usage_added(bucket, *usage),
             Entry::PlacementSet(placement) => self.apply_placement_set(placement),
+            Entry::Redacted(redacted) => self.apply_redacted(redacted),
             Entry::NoOp => Effects::default(),
         }
     }

@@ -4,7 +4,7 @@
 use std::ops::Range;
 
 use crate::entry::{Effects, Entry, SubscriptionChange};
-use crate::ids::{Offset, StreamId, StreamName};
+use crate::ids::{Offset, Revision, StreamId, StreamName};
 use crate::state::{Now, State};
 
 /// A stream that an entry creates, changes or ends.
@@ -57,6 +57,8 @@ impl Entry {
             Self::Subscription(_, change) => {
                 matches!(**change, SubscriptionChange::Deleted | SubscriptionChange::Unlinked(_))
             }
+            // A new fork only inherits masks.
+            Self::Redacted(redacted) => redacted.revision != Revision::ORIGINAL,
             // The scopes of a key can name streams.
             Self::BucketDeleted { .. } | Self::AttributesSet { .. } | Self::KeyRevoked { .. } => {
                 true

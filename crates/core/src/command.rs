@@ -24,6 +24,7 @@ use crate::stream::attributes::{MergeAttributes, SetAttributes};
 use crate::stream::condition::Conditions;
 use crate::stream::create::Create;
 use crate::stream::idle_producers::{self, Forgettable};
+use crate::stream::redact::Redact;
 use crate::stream::retention::Retain;
 use crate::stream::rule::{self, ApplyRule};
 use crate::stream::snapshot::Publish;
@@ -53,6 +54,8 @@ pub enum Command {
     Publish(Publish),
     /// `PUT {stream}/retention/…`.
     Retain(Retain),
+    /// `POST {stream}/redactions`, once its ranges are checked.
+    Redact(Box<Redact>),
     /// `PUT {stream}/retention-rule`.
     SetRule(StreamName, RetentionRule),
     /// Trims or deletes a stream by its retention rule.
@@ -120,8 +123,10 @@ impl Conditional {
             },
             None => None,
         };
-        if let Some(stream) = stream {
-            conditions.check_incarnation(stream)?;
+        if let Some(stream) = stream
+            && let Err(refusal) = conditions.check_incarnation(stream)
+        {
+            return self.decide_for_other(refusal, view, now);
         }
         let decision = command.decide(view, now);
         match &decision {
@@ -140,6 +145,37 @@ impl Conditional {
                 conditions.check(stream)?;
             }
             _ => {}
+        }
+        decision
+    }
+
+    /// Decides a command that names another incarnation than its stream has. An earlier revision
+    /// stays valid for an append that does not depend on what its writer has read, and for a
+    /// producer's repetition. Their receipts have that revision.
+    #[cold]
+    fn decide_for_other(
+        &self,
+        refusal: Refusal,
+        view: &View<'_>,
+        now: Now,
+    ) -> Result<Decision, Undecided> {
+        let (Refusal::StreamRedacted, Command::Append(append), Some(named)) =
+            (&refusal, &self.command, self.conditions.incarnation)
+        else {
+            return Err(refusal.into());
+        };
+        let mut decision = self.command.decide(view, now);
+        let is_repetition =
+            append.producer.is_some() && matches!(decision, Ok(Decision::Repeat(_)));
+        if !is_repetition && (self.conditions.is_on_content() || append.record_match.is_some()) {
+            return Err(refusal.into());
+        }
+        if let Ok(
+            Decision::Write(_, Receipt::Appended(receipt))
+            | Decision::Repeat(Receipt::Appended(receipt)),
+        ) = &mut decision
+        {
+            receipt.tag.revision = named.revision;
         }
         decision
     }
@@ -193,6 +229,7 @@ impl Command {
             | Self::DropStream(name) => name.shard(),
             Self::Publish(publish) => publish.name.shard(),
             Self::Retain(retain) => retain.name.shard(),
+            Self::Redact(redact) => redact.name.shard(),
             Self::SetAttributes(set) => set.name.shard(),
             Self::MergeAttributes(merge) => merge.name.shard(),
             Self::Renew(id) | Self::ForgetProducers(id, ..) | Self::Remove(id) => id.shard(),
@@ -214,6 +251,7 @@ impl Command {
             Self::Delete(name) | Self::Expire(name) | Self::SetRule(name, _) => Some(name),
             Self::Publish(publish) => Some(&publish.name),
             Self::Retain(retain) => Some(&retain.name),
+            Self::Redact(redact) => Some(&redact.name),
             Self::SetAttributes(set) => Some(&set.name),
             Self::MergeAttributes(merge) => Some(&merge.name),
             Self::If(conditional) => conditional.command.stream(),
@@ -288,6 +326,7 @@ impl Command {
             Self::DeleteBucket(_)
             | Self::Delete(_)
             | Self::Retain(_)
+            | Self::Redact(_)
             | Self::SetRule(..)
             | Self::SetLimits(..)
             | Self::Renew(_)
@@ -335,6 +374,7 @@ impl Command {
             Self::Delete(name) => crate::stream::delete::delete(view, name, now),
             Self::Publish(publish) => publish.decide(view, now),
             Self::Retain(retain) => retain.decide(view, now),
+            Self::Redact(redact) => redact.decide(view, now),
             Self::SetAttributes(set) => set.decide(view, now),
             Self::MergeAttributes(merge) => merge.decide(view, now),
             Self::Renew(id) => crate::stream::expiry::renew(view, *id, now),

@@ -9,11 +9,12 @@ use serde::{Deserialize, Serialize};
 use crate::content::{ContentType, Mode};
 use crate::entry::Entry;
 use crate::ids::{
-    BlobId, Boundary, NodeTime, Offset, Record, RecordRange, ShardNo, StreamId, WallTime,
+    BlobId, Boundary, Incarnation, NodeTime, Offset, Record, RecordRange, Revision, ShardNo,
+    StreamId, StreamName, WallTime,
 };
 use crate::json::{self, JsonError, Messages};
 use crate::position::ReadTag;
-use crate::refusal::{Refusal, SubscriptionRefusal};
+use crate::refusal::{RedactionRefusal, Refusal, SubscriptionRefusal};
 use crate::values::{Digest, Now, ProducerSeq, Snapshot};
 
 /// The result of an accepted command.
@@ -99,6 +100,8 @@ pub enum Receipt {
         /// The earliest readable offset.
         retained: Offset,
     },
+    /// The ranges are masked. These streams can read one of them.
+    Redacted(Vec<(StreamName, Incarnation)>),
 }
 
 /// See [`Receipt::Created`].
@@ -108,6 +111,8 @@ pub struct CreateReceipt {
     pub fresh: bool,
     /// The incarnation.
     pub id: StreamId,
+    /// Its revision.
+    pub revision: Revision,
     /// The content type, as stored.
     pub content: ContentType,
     /// The tail.
@@ -145,6 +150,8 @@ pub struct AppendReceipt {
 pub struct PublishReceipt {
     /// The incarnation.
     pub stream: StreamId,
+    /// Its revision.
+    pub revision: Revision,
     /// The visible snapshot.
     pub snapshot: Arc<Snapshot>,
     /// The tail.
@@ -223,8 +230,8 @@ pub enum Target {
     Record(u64),
 }
 
-/// Facts from storage about a position in a stream. They concern committed bytes, which never
-/// change, so they can be read before the decision.
+/// Facts from storage about a position in a stream. They concern the boundaries of committed
+/// messages, which never change, so they can be read before the decision.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Evidence {
     /// The incarnation that was read.
@@ -254,6 +261,12 @@ impl From<Refusal> for Undecided {
 
 impl From<SubscriptionRefusal> for Undecided {
     fn from(refusal: SubscriptionRefusal) -> Self {
+        Self::Refuse(refusal.into())
+    }
+}
+
+impl From<RedactionRefusal> for Undecided {
+    fn from(refusal: RedactionRefusal) -> Self {
         Self::Refuse(refusal.into())
     }
 }

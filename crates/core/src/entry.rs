@@ -10,10 +10,11 @@ use bytes::Bytes;
 use crate::access::{Key, KeyId};
 use crate::content::ContentType;
 use crate::ids::{
-    BlobId, Boundary, BucketId, NodeTime, Offset, Record, ShardNo, StreamId, StreamName,
+    BlobId, Boundary, BucketId, NodeTime, Offset, Record, Revision, ShardNo, StreamId, StreamName,
     SubscriptionName, WallTime,
 };
 use crate::limits::BucketLimits;
+use crate::masks::Masks;
 use crate::retention_rule::RetentionRule;
 use crate::values::{
     ClockStep, Definition, Life, Origin, Placement, ProducerStamp, Progress, Properties, Snapshot,
@@ -203,6 +204,8 @@ pub enum Entry {
     NoOp,
     /// A split has begun, has changed its phase, or has ended.
     PlacementSet(Arc<Placement>),
+    /// Ranges of a stream were overwritten, or a new fork has inherited such ranges.
+    Redacted(Box<Redacted>),
 }
 
 /// See [`Entry::Subscription`].
@@ -303,6 +306,19 @@ pub struct Created {
     pub snapshot: Option<Box<Snapshot>>,
 }
 
+/// See [`Entry::Redacted`].
+#[derive(Debug, Clone, PartialEq)]
+pub struct Redacted {
+    /// The stream.
+    pub id: StreamId,
+    /// Its revision from now on. It stays the same if no client of the stream can read the ranges.
+    pub revision: Revision,
+    /// The added ranges.
+    pub masks: Masks,
+    /// The empty snapshot that replaces the visible one.
+    pub snapshot: Option<Snapshot>,
+}
+
 /// The consequences of an entry outside the shard. Readers are woken and data is removed only once
 /// the entry is durable. `timed`, `blob_used` and `removable` take effect at once.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -365,6 +381,7 @@ impl Entry {
     pub fn subject(&self) -> Subject<'_> {
         match self {
             Self::Created(created) => Subject::Stream(created.id),
+            Self::Redacted(redacted) => Subject::Stream(redacted.id),
             Self::Appended(Appended { id, .. })
             | Self::ProducerForgotten { id, .. }
             | Self::SoftDeleted { id }

@@ -8,6 +8,7 @@
 //! ```
 
 use std::fmt;
+use std::num::NonZeroU32;
 use std::sync::Arc;
 
 use arcstr::{ArcStr, literal};
@@ -201,6 +202,69 @@ impl StreamId {
     /// The counter part, see [`StreamId::new`].
     pub fn counter(self) -> u64 {
         self.0 & Self::COUNTER_MAX
+    }
+}
+
+/// The number of redactions that have changed the messages of a stream. It is stored as that number
+/// plus one, so that an optional [`Incarnation`] needs no more memory than an optional id.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+pub struct Revision(NonZeroU32);
+
+impl Revision {
+    /// The revision of a new stream.
+    pub const ORIGINAL: Self = Self::after(0);
+
+    /// The revision after this many redactions.
+    pub const fn after(redactions: u32) -> Self {
+        Self(NonZeroU32::MIN.saturating_add(redactions))
+    }
+
+    /// The number of redactions.
+    pub fn number(self) -> u32 {
+        self.0.get() - 1
+    }
+
+    /// The revision after one more redaction.
+    #[must_use]
+    pub fn next(self) -> Self {
+        Self(self.0.saturating_add(1))
+    }
+}
+
+impl Default for Revision {
+    fn default() -> Self {
+        Self::ORIGINAL
+    }
+}
+
+/// A stream at one revision. Its messages never change, so caches and clients identify them by it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+pub struct Incarnation {
+    /// The stream.
+    pub stream: StreamId,
+    /// Its revision.
+    pub revision: Revision,
+}
+
+impl Incarnation {
+    /// A stream before its first redaction.
+    pub const fn original(stream: StreamId) -> Self {
+        Self { stream, revision: Revision::ORIGINAL }
+    }
+
+    /// Parses the part of its text that follows the salt: the id, and perhaps a dot and a revision.
+    pub(crate) fn from_hex(text: &str) -> Option<Self> {
+        if let Ok(id) = u64::from_str_radix(text, 16) {
+            return Some(Self::original(StreamId(id)));
+        }
+        let (id, revision) = text.split_once('.')?;
+        let stream = StreamId(u64::from_str_radix(id, 16).ok()?);
+        Some(Self { stream, revision: Revision::after(u32::from_str_radix(revision, 16).ok()?) })
+    }
+
+    /// Whether `present` is the same stream, at this revision or a later one.
+    pub fn leads_to(self, present: Self) -> bool {
+        self.stream == present.stream && self.revision <= present.revision
     }
 }
 

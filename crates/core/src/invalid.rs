@@ -32,9 +32,11 @@ pub mod code {
     pub const INVALID_REQUEST: &str = "INVALID_REQUEST";
     /// `Stream-Retention` is malformed or missing.
     pub const INVALID_RETENTION_RULE: &str = "INVALID_RETENTION_RULE";
+    /// The body of a redaction is malformed, or a range cannot be overwritten.
+    pub const INVALID_REDACTION: &str = "INVALID_REDACTION";
 
     /// All codes, for tables that need an entry for each.
-    pub const ALL: [&str; 13] = [
+    pub const ALL: [&str; 14] = [
         INVALID_PATH,
         INVALID_BUCKET_ID,
         INVALID_STREAM_ID,
@@ -48,6 +50,7 @@ pub mod code {
         INVALID_ATTRIBUTES,
         INVALID_REQUEST,
         INVALID_RETENTION_RULE,
+        INVALID_REDACTION,
     ];
 }
 

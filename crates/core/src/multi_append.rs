@@ -259,6 +259,8 @@ impl Draft<'_> {
         } else {
             let state = changed.copy.as_deref().unwrap_or(self.view.shard(append.shard)?);
             let stream = state.live(&append.name, self.now)?;
+            // Attributes can sum up messages that have been redacted since.
+            append.options().0.map_or(Ok(()), |conditions| conditions.check_incarnation(stream))?;
             (stream.id, stream.attributes())
         };
         Ok(attributes::merged((id, &append.name), present, attrs, self.now)

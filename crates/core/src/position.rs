@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::ids::{Offset, StreamId, WallTime};
+use crate::ids::{Incarnation, Offset, Revision, StreamId, WallTime};
 use crate::invalid::{Invalid, code, shown};
 
 /// An offset from a client, or one of the special values (`protocol.md` §3.2).
@@ -188,6 +188,8 @@ impl EventId {
 pub struct ReadTag {
     /// The incarnation that was read.
     pub stream: StreamId,
+    /// Its revision.
+    pub revision: Revision,
     /// The end of the answer, exclusive.
     pub end: Offset,
     /// Whether the answer said that the stream is closed.
@@ -202,11 +204,18 @@ impl ReadTag {
         // The letters after the last number are the format, two flags and the content coding.
         let numbers = text.trim_end_matches(['n', 'r', 'l', 'o', 's', 'p', 'g', 'z']);
         let closed = text[numbers.len()..].contains('s');
-        let mut parts = numbers.split('-').map(number);
-        let (own, stream, _start, end) =
-            (parts.next()??, parts.next()??, parts.next()??, parts.next()??);
-        let read = Self { stream: StreamId(stream), end: Offset(end), closed };
+        let mut parts = numbers.split('-');
+        let own = number(parts.next()?)?;
+        let Incarnation { stream, revision } = Incarnation::from_hex(parts.next()?)?;
+        let (_start, end) = (number(parts.next()?)?, number(parts.next()?)?);
+        let read = Self { stream, revision, end: Offset(end), closed };
         (own == salt && parts.next().is_none()).then_some(read)
+    }
+
+    /// The stream at the revision that was read.
+    #[inline]
+    pub fn incarnation(self) -> Incarnation {
+        Incarnation { stream: self.stream, revision: self.revision }
     }
 }
 

@@ -3,6 +3,7 @@
 //! titles.
 
 use std::borrow::Cow;
+use std::fmt;
 use std::ops::Range;
 use std::sync::Arc;
 
@@ -10,7 +11,7 @@ use bytes::Bytes;
 use http::StatusCode;
 use serde::{Deserialize, Serialize};
 
-use crate::ids::{Offset, Record, StreamId};
+use crate::ids::{Incarnation, Offset, Record};
 use crate::invalid::Invalid;
 use crate::json::{JsonError, MESSAGES_MAX};
 use crate::limits::EffectiveLimit;
@@ -18,9 +19,15 @@ use crate::position::ReadTag;
 use crate::values::Snapshot;
 
 mod detail;
+mod redaction;
 mod subscription;
 
+pub use redaction::RedactionRefusal;
 pub use subscription::SubscriptionRefusal;
+
+/// The status, code and title if a feature has to wait for the end of an upgrade.
+const UPGRADE_INCOMPLETE: (u16, &str, &str) =
+    (409, "UPGRADE_INCOMPLETE", "An older node is running");
 
 /// A request that the protocol does not allow. Nothing was changed. Refusals that the owner never
 /// sends to a standby cannot be serialized.
@@ -54,6 +61,8 @@ pub enum Refusal {
     },
     /// Another stream has the name of the incarnation that the request is for.
     StreamReplaced,
+    /// A redaction has changed the stream since the revision that the request is for.
+    StreamRedacted,
     /// `If-Match` does not match the state of the stream, or `If-None-Match` does.
     PreconditionFailed {
         /// The state of the stream; `None` when there is no stream.
@@ -146,7 +155,7 @@ pub enum Refusal {
     /// Retention has discarded the history at this position.
     Trimmed {
         /// The incarnation that the offsets belong to.
-        stream: StreamId,
+        incarnation: Incarnation,
         /// The earliest readable offset.
         retained: Offset,
         /// The tail.
@@ -293,6 +302,9 @@ pub enum Refusal {
     /// A request on a subscription is not allowed.
     #[serde(skip)]
     Subscription(Box<SubscriptionRefusal>),
+    /// A valid redaction cannot be carried out.
+    #[serde(skip)]
+    Redaction(Box<RedactionRefusal>),
 }
 
 /// The HTTP status, code and title of a refusal.
@@ -320,8 +332,8 @@ impl Refusal {
             Self::StreamDiffers { .. } => {
                 (409, "STREAM_EXISTS", "The stream exists with another configuration")
             }
-            Self::StreamReplaced => {
-                (409, "STREAM_REPLACED", "The stream was deleted and created again")
+            Self::StreamReplaced | Self::StreamRedacted => {
+                (409, "STREAM_REPLACED", "The stream has another incarnation")
             }
             Self::PreconditionFailed { .. } => {
                 (412, "PRECONDITION_FAILED", "The precondition failed")
@@ -433,6 +445,7 @@ impl Refusal {
             }
             Self::BucketBytesLimit(_) => (507, "BUCKET_BYTES_LIMIT", "The bucket is full"),
             Self::Subscription(refusal) => refusal.code(),
+            Self::Redaction(refusal) => refusal.code(),
         };
         let status = StatusCode::from_u16(status).expect("the table has valid statuses only");
         Code { status, code, title }
@@ -445,9 +458,18 @@ impl Refusal {
             Self::StreamNotFound
                 | Self::StreamDeleted
                 | Self::StreamReplaced
+                | Self::StreamRedacted
                 | Self::PreconditionFailed { .. }
                 | Self::OffsetMismatch { .. }
         ) || self.is_of_placement()
+    }
+
+    /// Whether the request is refused only because it names an earlier revision of its stream.
+    pub fn is_of_revision(&self) -> bool {
+        match self {
+            Self::Retention { why, .. } => why.is_of_revision(),
+            other => *other == Self::StreamRedacted,
+        }
     }
 
     /// Whether this cluster does not serve the bucket, for now or for good.
@@ -491,6 +513,16 @@ impl Refusal {
     }
 }
 
+/// The detail of [`UPGRADE_INCOMPLETE`] for the first use of `feature`.
+fn older_node(f: &mut fmt::Formatter<'_>, feature: &str) -> fmt::Result {
+    write!(
+        f,
+        "The first {feature} raises the stored format, and a node of this cluster still runs a \
+         version before 0.14.0, which cannot read that. Nothing was changed. Finish the upgrade \
+         first: headwater cluster status lists the nodes."
+    )
+}
+
 fn json_status(error: JsonError) -> u16 {
     match error {
         JsonError::Syntax { .. }
@@ -498,6 +530,12 @@ fn json_status(error: JsonError) -> u16 {
         | JsonError::Encoding { .. }
         | JsonError::TooDeep { .. } => 400,
         JsonError::TooMany { .. } | JsonError::TooLong { .. } => 413,
+    }
+}
+
+impl From<RedactionRefusal> for Refusal {
+    fn from(refusal: RedactionRefusal) -> Self {
+        Self::Redaction(Box::new(refusal))
     }
 }
 

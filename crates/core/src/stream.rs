@@ -13,6 +13,7 @@ pub mod idle_producers;
 pub(crate) mod limits;
 pub mod producer;
 pub mod read;
+pub mod redact;
 pub mod retention;
 pub mod rule;
 pub mod snapshot;

@@ -141,6 +141,13 @@ pub struct ProducerStamp {
 #[derive(Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Digest(pub [u8; 32]);
 
+impl Digest {
+    /// Parses 64 hexadecimal digits. They may be in quotes, like the snapshot's entity tag.
+    pub fn parse(text: &str) -> Option<Self> {
+        blake3::Hash::from_hex(text.trim_matches('"')).ok().map(|hash| Self(hash.into()))
+    }
+}
+
 impl std::fmt::Display for Digest {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.write_str(&blake3::Hash::from_bytes(self.0).to_hex())

@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use headwater_core::ids::{Offset, Record, StreamId, StreamName, WallTime};
+use headwater_core::ids::{Incarnation, Offset, Record, Revision, StreamId, StreamName, WallTime};
 use headwater_core::refusal::Refusal;
 use headwater_core::state::{ProducerState, Stream};
 use headwater_core::stream::read::StreamMetadata;
@@ -17,6 +17,8 @@ use super::{DurableResult, Engine};
 pub struct Relative {
     /// Its incarnation.
     pub id: StreamId,
+    /// Its revision, unless it is deleted or has expired.
+    pub revision: Revision,
     /// Its name. `None` if it is deleted or has expired.
     pub name: Option<StreamName>,
     /// The offset up to which both streams have the same messages.
@@ -54,8 +56,9 @@ impl Engine {
     }
 
     /// The incarnation that has this name, even a deleted or expired one, if it has forks.
-    pub fn with_forks(&self, name: &StreamName) -> Option<StreamId> {
-        self.shards.get(name.shard()).state.find(name).filter(|it| it.has_forks()).map(|it| it.id)
+    pub fn with_forks(&self, name: &StreamName) -> Option<Incarnation> {
+        let shard = self.shards.get(name.shard());
+        shard.state.find(name).filter(|it| it.has_forks()).map(Stream::incarnation)
     }
 
     /// The first `limit` direct forks of an incarnation whose ids follow `after`. For one that is
@@ -137,7 +140,9 @@ impl Engine {
     }
 
     fn relative(&self, id: StreamId, offset: Offset) -> Relative {
-        Relative { id, name: self.with_live(id, |stream| stream.name.clone()).ok(), offset }
+        let live = self.with_live(id, |stream| (stream.name.clone(), stream.revision()));
+        let (name, revision) = live.ok().unzip();
+        Relative { id, revision: revision.unwrap_or_default(), name, offset }
     }
 
     fn with_live<T>(&self, id: StreamId, read: impl FnOnce(&Stream) -> T) -> Result<T, Refusal> {

@@ -12,8 +12,8 @@ use crate::{Engine, Remote};
 /// How often a wait checks whether the object store has the new format.
 const CHECK_INTERVAL: Duration = Duration::from_millis(20);
 
-/// The major and minor number of the first version with alarms.
-const FIRST_WITH_ALARMS: (u64, u64) = (0, 14);
+/// The major and minor number of the first version with alarms and redactions.
+const FIRST_WITH_ALARMS_AND_REDACTIONS: (u64, u64) = (0, 14);
 
 impl Engine {
     /// Must succeed before a pool is created.
@@ -24,15 +24,22 @@ impl Engine {
     /// Lets the pools take alarms from now on, unless an older node runs, which could then no
     /// longer take over. Until then, they refuse each request that would set one.
     pub fn allow_alarms(&self) -> Result<(), Error> {
-        if let Some(Remote::Owner(owner)) = self.remote()
-            && !owner.data_features().alarms
-            && owner.client().has_running_member_before(FIRST_WITH_ALARMS)?
-        {
-            return Ok(());
+        if self.allow_after_upgrade(Features::ALARMS)? {
+            self.subscriptions.accept_alarms();
         }
-        self.allow(Features::ALARMS)?;
-        self.subscriptions.accept_alarms();
         Ok(())
+    }
+
+    /// Like [`Self::allow`] for alarms or redactions. Returns false and changes nothing while an
+    /// older node runs.
+    pub(super) fn allow_after_upgrade(&self, features: Features) -> Result<bool, Error> {
+        if let Some(Remote::Owner(owner)) = self.remote()
+            && !owner.data_features().include(features)
+            && owner.client().has_running_member_before(FIRST_WITH_ALARMS_AND_REDACTIONS)?
+        {
+            return Ok(false);
+        }
+        self.allow(features).map(|()| true)
     }
 
     /// Returns when the manifest has `features`, and so does the object store of an owner.
@@ -51,15 +58,20 @@ impl Engine {
     }
 
     /// A replica, a backup or the target of a split can have a later log than its manifest.
-    pub(super) fn declare_recovered_pools(&self) {
+    pub(super) fn declare_recovered_features(&self) {
         let in_any_shard = |has: fn(&State) -> bool| {
             self.shards.all().iter().any(|shard| has(&shard.lock().state))
         };
-        if !in_any_shard(State::has_pool) {
-            return;
-        }
-        let used = if in_any_shard(State::has_alarm) { Features::ALARMS } else { Features::POOLS };
-        if let Err(error) = self.log.store.allow(used) {
+        let pools = in_any_shard(State::has_pool);
+        let used = Features {
+            pools,
+            alarms: pools && in_any_shard(State::has_alarm),
+            redactions: in_any_shard(State::has_redaction),
+            ..Features::NONE
+        };
+        if used != Features::NONE
+            && let Err(error) = self.log.store.allow(used)
+        {
             tracing::warn!(%error, "the manifest cannot declare its features until the next start");
         }
     }

@@ -2,7 +2,9 @@
 //! methods do not wait for durability, so their results must not be sent to clients.
 
 use headwater_core::access::{Key, KeyId};
-use headwater_core::ids::{BucketId, Lsn, NodeTime, ShardNo, StreamId, StreamName, WallTime};
+use headwater_core::ids::{
+    BucketId, Incarnation, Lsn, NodeTime, Revision, ShardNo, StreamId, StreamName, WallTime,
+};
 use headwater_core::state::{Bucket, ClockStep, State, wall_at};
 use headwater_core::stream::read::StreamMetadata;
 use headwater_storage::Blobs;
@@ -14,8 +16,17 @@ use super::Engine;
 pub struct Peeked {
     /// Its incarnation.
     pub id: StreamId,
+    /// Its revision.
+    pub revision: Revision,
     /// Whether only its forks keep it.
     pub is_deleted: bool,
+}
+
+impl Peeked {
+    /// The stream at its revision.
+    pub fn incarnation(self) -> Incarnation {
+        Incarnation { stream: self.id, revision: self.revision }
+    }
 }
 
 /// The current state of a stream.
@@ -99,7 +110,11 @@ impl Engine {
     /// The incarnation called `name`, even if it is soft-deleted or expired.
     pub fn peek(&self, name: &StreamName) -> Option<Peeked> {
         let shard = self.shards.get(name.shard());
-        shard.state.find(name).map(|it| Peeked { id: it.id, is_deleted: it.is_soft_deleted() })
+        shard.state.find(name).map(|it| Peeked {
+            id: it.id,
+            revision: it.revision(),
+            is_deleted: it.is_soft_deleted(),
+        })
     }
 
     /// The metadata of the stream called `name`, even if it is soft-deleted or expired.

@@ -84,7 +84,7 @@ impl Log {
 
     /// A reader of a range of a stream. Both ends must be message boundaries.
     pub fn range(&self, metadata: &StreamMetadata, from: Offset, to: Offset) -> Reader {
-        self.store.read(metadata.id, metadata.lineage.as_deref(), from, to)
+        read(&self.store, metadata, from, to)
     }
 
     /// The number of the message that starts at `offset`, if there is one.
@@ -173,6 +173,19 @@ impl Log {
         let waited = self.durable(Lsn::ZERO).await;
         waited.map_err(|error| EngineError { effect: Effect::NotApplied, ..error })
     }
+}
+
+/// A reader of a range of a stream, which shows no redacted byte.
+#[inline]
+pub(super) fn read<T: Send>(
+    store: &Store<T>,
+    stream: &StreamMetadata,
+    from: Offset,
+    to: Offset,
+) -> Reader {
+    let mut reader = store.read(stream.id, stream.lineage.as_deref(), from, to);
+    reader.mask(&stream.masks);
+    reader
 }
 
 /// The part of a directory's id that entity tags and incarnations show.

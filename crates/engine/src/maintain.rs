@@ -41,7 +41,7 @@ impl Engine {
             self.distribute_changes();
             self.feeds.drop_journals();
             self.orders.lock().clear();
-            self.subscriptions.forget_errors();
+            self.subscriptions.forget_errors(|_| true);
         };
         busy |= self.log.store.attempt(Task::Purge, || self.purges.step(now.node, forget_names))?;
         let need = |stream, start, end| self.shards.needed(stream, start..end);

@@ -36,7 +36,7 @@ use super::{
 /// The newest version of the manifest, and the newest kind of entry, version of images and flags of
 /// properties that such a data directory may have. A new one needs a new version or feature of the
 /// manifest: earlier programs then refuse the directory instead of reporting damage.
-const FORMAT: (u32, u8, u8, u8) = (9, 41, 9, 1);
+const FORMAT: (u32, u8, u8, u8) = (9, 42, 10, 1);
 const _: () = assert!(
     matches!(FORMAT, (manifest::VERSION_MAX, KIND_MAX, IMAGE_VERSION_MAX, PROPERTY_FLAGS_MAX)),
     "a new kind of entry, version of images or property needs a new feature of the manifest"
@@ -184,7 +184,7 @@ pub(super) fn open(
     engine.collect_orphans().map_err(OpenError)?;
     // The first entry of this run: if a later entry survives a crash, this one does too.
     engine.writer.record_clock_step();
-    engine.declare_recovered_pools();
+    engine.declare_recovered_features();
     engine.resume_split().map_err(OpenError)?;
     Ok(Arc::new(engine))
 }

@@ -7,6 +7,7 @@ use std::sync::{Arc, OnceLock};
 use headwater_core::access::KeyId;
 use headwater_core::command::{Command, View};
 use headwater_core::ids::{BucketId, Lsn, Offset, ShardNo, StreamId, StreamName, SubscriptionName};
+use headwater_core::masks::Masks;
 use headwater_core::needed;
 use headwater_core::refusal::Refusal;
 use headwater_core::state::{Now, State, Stream};
@@ -194,13 +195,16 @@ impl Shards {
     pub(super) fn needed(&self, owner: StreamId, bytes: Range<Offset>) -> NeededData {
         let (start, mut search, mut older) =
             (bytes.start, needed::Search::new(owner, bytes), false);
+        let mut masks = Masks::default();
         while let Some((id, range)) = search.next_stream() {
             if let Some(stream) = self.get(id.shard()).state.stream(id) {
-                older |= id == owner && stream.needs(Offset::ZERO, start);
+                if id == owner {
+                    (older, masks) = (stream.needs(Offset::ZERO, start), stream.masks());
+                }
                 search.visit(stream, range);
             }
         }
-        NeededData { ranges: search.finish(), older }
+        NeededData { ranges: search.finish(), older, masks }
     }
 
     /// Sets the expiry timer of a stream.

@@ -433,7 +433,7 @@ mod tests {
 
     #[test]
     fn each_set_of_features_is_written_in_the_oldest_version_that_has_it() {
-        for (flags, version) in [(0, 7), (1, 8), (2, 9), (3, 9), (6, 9), (7, 9)] {
+        for (flags, version) in [(0, 7), (1, 8), (2, 9), (3, 9), (6, 9), (8, 9), (15, 9)] {
             let features = Features::of_flags(flags).unwrap();
             let read = Manifest::decode(&Manifest { features, ..example() }.encode()).unwrap();
             assert_eq!(read, Manifest { version, features, ..example() });

@@ -9,7 +9,7 @@ use headwater_core::ids::{BucketId, ShardNo, StreamName};
 use headwater_core::limits::Limit;
 use headwater_core::state::{ProducerState, Snapshot, Stream};
 use headwater_core::stream::read::StreamMetadata;
-use headwater_core::wire::incarnation::Incarnation;
+use headwater_core::wire::incarnation::IncarnationText;
 use headwater_datadir::{Backup, Mismatch, View};
 use headwater_engine::StoredShards;
 use headwater_storage::{Disk, Error, OsDisk, Reader, is_data_directory};
@@ -73,7 +73,7 @@ impl Archive {
 
     /// The `Stream-Incarnation` that the stream had on its server.
     pub fn incarnation(&self, stream: &StreamMetadata) -> String {
-        Incarnation { salt: self.shards.salt(), stream: stream.id }.to_string()
+        IncarnationText { salt: self.shards.salt(), incarnation: stream.incarnation() }.to_string()
     }
 
     /// The settings of the streams' bucket, if it exists. The base namespace has the empty name.

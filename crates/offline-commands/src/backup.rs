@@ -124,6 +124,7 @@ fn snapshot_change(entry: &[u8]) -> Option<(StreamId, Option<BlobId>)> {
     match Entry::decode(entry).ok()? {
         Entry::Published { id, snapshot, .. } => Some((id, snapshot.stored_blob())),
         Entry::Created(created) => Some((created.id, created.snapshot?.stored_blob())),
+        Entry::Redacted(redacted) => Some((redacted.id, redacted.snapshot?.stored_blob())),
         Entry::SoftDeleted { id } | Entry::Expired { id } | Entry::Removed { id } => {
             Some((id, None))
         }

@@ -346,6 +346,7 @@ fn kind(entry: &Entry) -> &'static str {
         Entry::RuleSet { .. } => "rule set",
         Entry::DefaultRuleSet { .. } => "default rule set",
         Entry::Trimmed { .. } => "trimmed",
+        Entry::Redacted(_) => "redacted",
         Entry::LimitsSet { .. } => "limits set",
         Entry::UsageAdded { .. } => "usage added",
         Entry::WebhookKeyAdded(_) => "webhook key added",

@@ -2,11 +2,13 @@
 
 use std::collections::{HashMap, HashSet};
 use std::io;
+use std::ops::Range;
 use std::path::Path;
 use std::sync::Arc;
 
-use headwater_core::ids::{BlobId, StreamId};
+use headwater_core::ids::{BlobId, Offset, StreamId};
 use headwater_core::lifetime::ExpiresAt;
+use headwater_core::masks::Masks;
 use headwater_core::state::{Life, Snapshot, Stream};
 use headwater_core::values::Properties;
 use headwater_format::blob::path as blob_path;
@@ -192,7 +194,10 @@ impl Raw<'_> {
         for part in self.found.walk(id, lineage, from, end) {
             let (at, next) = (part.bytes.start, part.bytes.end);
             if part.is_intact {
-                self.copy(part.owner, at, next, &*file, position, &path)?;
+                // A deleted fork has no masks for its inherited bytes, but their source has.
+                let masks = |id| streams.get(id).map(Stream::masks).unwrap_or_default();
+                let masks = masks(id).with(&masks(part.owner));
+                self.copy(part.owner, at..next, &masks, &*file, position, &path)?;
                 add(&mut parts, at, next);
                 position += next - at;
             } else {
@@ -267,8 +272,8 @@ impl Raw<'_> {
     fn copy(
         &self,
         owner: StreamId,
-        mut at: u64,
-        end: u64,
+        Range { start: mut at, end }: Range<u64>,
+        masks: &Masks,
         to: &dyn DiskFile,
         mut position: u64,
         path: &str,
@@ -282,6 +287,7 @@ impl Raw<'_> {
             if read == 0 {
                 return Err(io(io::ErrorKind::UnexpectedEof.into()));
             }
+            masks.apply(Offset(at), &mut buffer[..read]);
             to.write_at(&buffer[..read], position).map_err(io)?;
             at += read as u64;
             position += read as u64;

@@ -14,12 +14,13 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use headwater_core::ids::{Offset, StreamId};
+use headwater_core::masks::Masks;
 use headwater_format::disk::Disk;
 use headwater_format::error::{Error, Kind, Result};
 use headwater_format::log_file::FileNo;
 use headwater_format::segment::{DIR, LEVEL_LAST, Segment, SegmentNo, parse_name, path};
 
-pub(crate) use self::merge::Runs;
+pub(crate) use self::merge::{Runs, SourceRun};
 pub use self::output::NeededData;
 use self::output::{OutputRun, Part};
 use self::writer::{Begin, SegmentWriter};
@@ -75,6 +76,8 @@ pub(crate) struct Compaction {
     sources: Vec<Runs>,
     /// The remaining runs of the current stream.
     pieces: VecDeque<OutputRun>,
+    /// The masks of that stream.
+    masks: Masks,
     copying: Option<Copying>,
     short: Option<SegmentWriter>,
     long: Option<SegmentWriter>,
@@ -150,6 +153,7 @@ impl Compaction {
             _guard: guard,
             sources: Vec::new(),
             pieces: VecDeque::new(),
+            masks: Masks::default(),
             copying: None,
             short: None,
             long: None,
@@ -215,7 +219,8 @@ impl Compaction {
                     Ok(runs) => {
                         // A segment ends only between two runs.
                         let joined_bytes_max = self.segment_bytes.max(self.long_run_bytes);
-                        self.pieces = output::of_stream(&runs, joined_bytes_max, need);
+                        (self.pieces, self.masks) =
+                            output::of_stream(&runs, joined_bytes_max, need);
                     }
                     Err(error) => self.leave_source(error)?,
                 }
@@ -243,6 +248,7 @@ impl Compaction {
         let path = parts.iter().rev().map(|part| part.source).collect();
         let mut reader =
             Reader::over(Arc::clone(&self.context), begin.stream, path, start, end).with_times();
+        reader.mask(&self.masks);
         let first = match reader.next() {
             Ok(first) => first,
             Err(error) => return self.leave(begin, &parts, error),

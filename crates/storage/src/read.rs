@@ -16,6 +16,7 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use headwater_core::ids::{Lineage, Offset, StreamId};
+use headwater_core::masks::Masks;
 use headwater_format::codec::CHUNK_BYTES;
 use headwater_format::error::{Error, Kind, Result};
 use headwater_format::group::Head;
@@ -72,6 +73,8 @@ pub struct Reader {
     want: Want,
     /// Entries in memory of at most this length are joined.
     joined_bytes_max: u32,
+    /// The redacted ranges, which files and caches may still have.
+    masks: Masks,
 }
 
 /// Prevents the removal of the files that a reader still needs.
@@ -135,6 +138,15 @@ impl Reader {
             blocking: Blocking::Allowed,
             want: Want::Messages,
             joined_bytes_max: SMALL_BYTES,
+            masks: Masks::default(),
+        }
+    }
+
+    /// Overwrites the bytes of `masks` in each chunk from now on.
+    #[inline]
+    pub fn mask(&mut self, masks: &Masks) {
+        if !masks.is_empty() {
+            self.masks = masks.clone();
         }
     }
 
@@ -200,7 +212,7 @@ impl Reader {
 
     fn next_chunk(&mut self) -> Result<Option<Chunk>> {
         let Some(piece) = self.pieces.last().copied() else { return Ok(None) };
-        let chunk = match (self.ready.pop_front(), self.open.take()) {
+        let mut chunk = match (self.ready.pop_front(), self.open.take()) {
             (Some(chunk), open) => {
                 self.open = open;
                 Ok(chunk)
@@ -208,8 +220,13 @@ impl Reader {
             (None, Some(open)) => self.continue_entry(open, piece),
             (None, None) => self.next_entry(piece),
         };
-        match &chunk {
-            Ok(chunk) => self.advance(chunk.offset.plus(chunk.bytes.len() as u64)),
+        match &mut chunk {
+            Ok(chunk) => {
+                if !self.masks.is_empty() {
+                    chunk.mask(&self.masks);
+                }
+                self.advance(chunk.end());
+            }
             Err(_) => self.forget_place(),
         }
         chunk.map(Some)

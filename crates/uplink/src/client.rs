@@ -13,7 +13,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
-use headwater_core::ids::{Boundary, BucketId, Offset, Record, StreamId, StreamName};
+use headwater_core::ids::{Boundary, BucketId, Incarnation, Offset, Record, StreamId, StreamName};
 use headwater_core::stream::read::StreamMetadata;
 use headwater_engine::Preparedness;
 use parking_lot::Mutex;
@@ -130,7 +130,7 @@ impl Client {
     /// Finds a message boundary in durable messages. `None` if no message starts at an offset.
     pub async fn locate(
         &self,
-        stream: StreamId,
+        stream: Incarnation,
         location: Location,
     ) -> Result<Option<Boundary>, Fault> {
         if let Location::Offset(offset) = location
@@ -145,7 +145,12 @@ impl Client {
     }
 
     /// The durable bytes between two offsets, from the cache as far as it has them.
-    pub async fn read(&self, stream: StreamId, from: Offset, to: Offset) -> Result<Piece, Fault> {
+    pub async fn read(
+        &self,
+        stream: Incarnation,
+        from: Offset,
+        to: Offset,
+    ) -> Result<Piece, Fault> {
         let mut all = Piece { offset: from, record: Record(0), bytes: Bytes::new(), ends: vec![] };
         while all.end() < to {
             let next = all.end();
@@ -209,8 +214,8 @@ impl Client {
                 }
             }
             ToStandby::Update(stream, metadata, piece) => {
-                if let Some(piece) = piece {
-                    state.cache.insert(stream, piece, now);
+                if let (Ok(metadata), Some(piece)) = (&metadata, piece) {
+                    state.cache.insert(metadata.incarnation(), piece, now);
                 }
                 if let Some((watched, _)) = state.watches.get(&stream) {
                     watched.set(metadata.map(|metadata| *metadata));
@@ -257,7 +262,7 @@ impl Client {
         }
     }
 
-    fn query(&self, stream: StreamId, query: Query) -> Reply {
+    fn query(&self, stream: Incarnation, query: Query) -> Reply {
         self.queue(|state| state.calls.add_query(stream, query))
     }
 

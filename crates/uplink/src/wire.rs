@@ -7,7 +7,7 @@ use bytes::Bytes;
 use headwater_core::access::{Key, KeyHash, KeyId};
 use headwater_core::command::Receipt;
 use headwater_core::ids::{
-    BlobId, Boundary, BucketId, Offset, Record, StreamId, StreamName, WallTime,
+    BlobId, Boundary, BucketId, Incarnation, Offset, Record, StreamId, StreamName, WallTime,
 };
 use headwater_core::limits::Rate;
 use headwater_core::multi_append::MultiAppend;
@@ -94,8 +94,9 @@ pub enum Call {
     Rate(RateKey, Tokens),
     /// `Metadata`.
     Lookup(Lookup),
-    /// Asks for something that never changes.
-    Query(StreamId, Query),
+    /// Asks for something that never changes within a revision. The owner answers from that
+    /// revision or a later one.
+    Query(Incarnation, Query),
     /// Renews a sliding TTL for a read: `Done`.
     Renew(StreamId, StreamName),
     /// Adds a live reader, so that the stream has this many on the uplink: `Metadata`. The first

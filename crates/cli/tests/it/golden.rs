@@ -4,7 +4,8 @@
 //! Each folder of `tests/golden` is what `kill -9` has left of a data directory, and `index.json`:
 //! the length of each file (zeros at the ends are not kept), and requests with what the server that
 //! wrote it answered to them. `v1` to `v9` are named for the version of the manifest, `9068ca9` for
-//! the commit since which every directory keeps working, and `v9-alarms` for its newest feature.
+//! the commit since which every directory keeps working, and `v9-alarms` and `v9-redactions` for
+//! their newest features.
 //!
 //! ```text
 //! GOLDEN=v10 cargo test -p headwater --test it golden::each    # writes a folder, if there is none
@@ -80,7 +81,7 @@ fn each_golden_directory_opens_with_all_its_content() {
             opened += 1;
         }
     });
-    assert!(opened >= 10, "{opened} golden directories");
+    assert!(opened >= 11, "{opened} golden directories");
 }
 
 fn opens(name: &str) {
@@ -431,6 +432,12 @@ fn fill(wire: &mut Wire, bucket: &str, count: u32) {
     let skip =
         r#"{"cursors":[{"stream":"inbox.skipped","offset":"now","alarm_at_ms":4733510400000}]}"#;
     made("POST", &format!("{pool}/seek"), &[JSON], skip);
+
+    // A redacted stream that has lost its snapshot, and a fork that has inherited the mask.
+    made("PUT", &at("redacted"), &[TEXT], "the word is open sesame");
+    made("PUT", &at("redacted/snapshot/00000000000000000023"), &[TEXT], "open sesame");
+    made("POST", &at("redacted/redactions"), &[JSON], r#"{"ranges":[{"offset":12,"length":11}]}"#);
+    made("PUT", &at("redacted-fork"), &[("Stream-Forked-From", &at("redacted"))], "");
 
     // Limits, and the usage of a bucket whose streams are not read again.
     let billed = format!("/{bucket}-billed");

@@ -38,6 +38,12 @@ impl AuditRecord {
             }
             Command::Retain(retain) => self.add_boundary(retain.target),
             Command::Publish(publish) => self.add_boundary(publish.target),
+            Command::Redact(redact) => {
+                let ranges = redact.ranges.ranges();
+                let bytes: u64 = ranges.iter().map(|range| range.end.since(range.start)).sum();
+                self.add("range_count", ranges.len());
+                self.add("redacted_bytes", bytes);
+            }
             Command::CreateKey { key, .. } => self.add_key(key),
             Command::RevokeKey(id) => {
                 if let Some(key) = view.shard(KeyId::shard()).ok().and_then(|it| it.key(*id)) {

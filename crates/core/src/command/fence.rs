@@ -33,6 +33,7 @@ impl Placement {
             | Command::Delete(_)
             | Command::Publish(_)
             | Command::Retain(_)
+            | Command::Redact(_)
             | Command::SetRule(..)
             | Command::SetAttributes(_)
             | Command::MergeAttributes(_)
@@ -89,7 +90,8 @@ impl Placement {
 
 impl State {
     /// Whether `entry` may be applied to this shard: no entry changes a fenced bucket, and only the
-    /// drop changes one that has moved. A fork of this side may always release its source.
+    /// drop changes one that has moved. A fork of this side may always release its source, and
+    /// may redact the bytes that it has inherited from one that has moved.
     #[inline]
     pub fn allows(&self, entry: &Entry) -> bool {
         self.placement().is_none() || self.allows_after_split(entry)
@@ -107,7 +109,9 @@ impl State {
         };
         match served {
             Ok(()) => true,
-            Err(Refusal::BucketMoved { .. }) => is_of_drop(entry),
+            Err(Refusal::BucketMoved { .. }) => {
+                is_of_drop(entry) || matches!(entry, Entry::Redacted(_))
+            }
             Err(_fenced) => false,
         }
     }

@@ -3,11 +3,12 @@
 use std::marker::PhantomData;
 
 use super::{AppendReceipt, Command, CreateReceipt, PublishReceipt, Receipt};
-use crate::ids::{BucketId, NodeTime, Offset};
+use crate::ids::{BucketId, Incarnation, NodeTime, Offset, StreamName};
 use crate::retention_rule::RetentionRule;
 use crate::stream::append::Append;
 use crate::stream::condition::Conditions;
 use crate::stream::create::Create;
+use crate::stream::redact::Redact;
 use crate::stream::retention::Retain;
 use crate::stream::snapshot::Publish;
 
@@ -90,6 +91,8 @@ typed_commands! {
         Receipt::Published(it) => it;
     retain(retain: Retain) -> Offset = Command::Retain(retain),
         Receipt::Retained { retained } => retained;
+    redact(redact: Redact) -> Vec<(StreamName, Incarnation)> = Command::Redact(Box::new(redact)),
+        Receipt::Redacted(it) => it;
     create_bucket(id: BucketId, rule: Option<RetentionRule>) -> NodeTime =
         Command::CreateBucket(id, rule), Receipt::BucketCreated { at } => at;
 }

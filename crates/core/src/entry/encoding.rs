@@ -4,6 +4,7 @@
 
 mod appended;
 pub(crate) mod placement;
+pub(crate) mod redaction;
 pub(crate) mod subscription;
 
 use std::ops::Range;
@@ -11,7 +12,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use super::{Created, Entry};
+use super::{Created, Entry, Redacted};
 use crate::access::{Key, KeyHash, KeyId, Scope, Scopes};
 use crate::codec::{Damaged, Decoder, Encoded, Encoder};
 use crate::content::ContentType;
@@ -69,9 +70,10 @@ const PLACEMENT_SET: u8 = 38;
 const LEASES_BEGUN: u8 = 39;
 const LEASES_ENDED: u8 = 40;
 const ALARMS_SET: u8 = 41;
+const REDACTED: u8 = 42;
 
 /// The newest kind of entry.
-pub const KIND_MAX: u8 = ALARMS_SET;
+pub const KIND_MAX: u8 = REDACTED;
 
 impl Entry {
     /// Encodes the entry.
@@ -145,6 +147,10 @@ impl Entry {
                 e.byte(NO_OP);
             }
             Self::PlacementSet(it) => placement::put_placement(e.byte(PLACEMENT_SET), it),
+            Self::Redacted(it) => {
+                redaction::put_masks(e.byte(REDACTED), it.id, it.revision, &it.masks);
+                e.option(it.snapshot.as_ref(), put_snapshot);
+            }
             Self::WebhookKeyAdded(key) => {
                 subscription::put_webhook_key(e.byte(WEBHOOK_KEY_ADDED), key);
             }
@@ -223,6 +229,11 @@ impl Entry {
             CLOCK_STEPPED => Self::ClockStepped(take_clock_step(&mut d)?),
             NO_OP => Self::NoOp,
             PLACEMENT_SET => Self::PlacementSet(placement::take_placement(&mut d)?),
+            REDACTED => {
+                let (id, revision, masks) = redaction::take_masks(&mut d)?;
+                let snapshot = d.option("snapshot", take_snapshot)?;
+                Self::Redacted(Box::new(Redacted { id, revision, masks, snapshot }))
+            }
             WEBHOOK_KEY_ADDED => Self::WebhookKeyAdded(subscription::take_webhook_key(&mut d)?),
             kind @ (SUBSCRIPTION_CREATED..=ANNOUNCED
             | PROGRESSED

@@ -52,6 +52,11 @@ impl fmt::Display for Refusal {
                 "The request is for another incarnation than the stream that has this name \
                  now. Nothing was changed. Read the new stream first.",
             ),
+            Self::StreamRedacted => f.write_str(
+                "A redaction has overwritten a part of this stream since the incarnation that the \
+                 request is for. Nothing was changed. Drop what was read, and read it again.",
+            ),
+            Self::Redaction(refusal) => refusal.fmt(f),
             Self::PreconditionFailed { current: Some(ReadTag { end: tail, .. }) } => write!(
                 f,
                 "The stream exists and ends at {tail}, which does not satisfy If-Match or \

@@ -99,7 +99,7 @@ impl SubscriptionRefusal {
             Self::Limit(_) => (409, "SUBSCRIPTION_LIMIT", "Too many subscriptions"),
             Self::LinkLimit { .. } => (409, "SUBSCRIPTION_LINK_LIMIT", "Too many linked streams"),
             Self::LeaseLimit { .. } => (429, "LEASE_LIMIT", "The pool has too many leases"),
-            Self::OlderNode => (409, "UPGRADE_INCOMPLETE", "An older node is running"),
+            Self::OlderNode => super::UPGRADE_INCOMPLETE,
             Self::KeyLimit { .. } => (409, "WEBHOOK_KEY_LIMIT", "Too many signing keys"),
         }
     }
@@ -185,11 +185,7 @@ impl fmt::Display for SubscriptionRefusal {
             Self::AlarmWithoutPool => {
                 f.write_str("Only a pool has alarms, so this subscription takes no alarm_at_ms.")
             }
-            Self::OlderNode => f.write_str(
-                "The first alarm raises the stored format, and a node of this cluster still runs a \
-                 version before 0.14.0, which cannot read that. Nothing was changed. Finish the \
-                 upgrade first: headwater cluster status lists the nodes.",
-            ),
+            Self::OlderNode => super::older_node(f, "alarm"),
             Self::KeyLimit { limit } => {
                 write!(f, "{limit} signing keys are still published. Try again in 10 minutes.")
             }

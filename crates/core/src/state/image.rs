@@ -15,6 +15,7 @@ use crate::access::Key;
 use crate::codec::{Damaged, Decoder, Encoder};
 use crate::content::ContentType;
 use crate::entry::encoding::placement::{put_placement, take_placement};
+use crate::entry::encoding::redaction::{put_masks, take_masks};
 use crate::entry::encoding::subscription::{
     put_subscription, put_webhook_key, take_subscription, take_webhook_key,
 };
@@ -32,7 +33,10 @@ use crate::values::{RuleState, TimeMark};
 pub const VERSION: u8 = 6;
 
 /// The newest version that can be read.
-pub const VERSION_MAX: u8 = VERSION_WITH_ALARMS;
+pub const VERSION_MAX: u8 = VERSION_WITH_REDACTIONS;
+
+/// The version for a shard with a redacted stream. It ends with the masks of all such streams.
+const VERSION_WITH_REDACTIONS: u8 = 10;
 
 /// The version for a shard with an alarm. The alarms of each pool follow its leases.
 const VERSION_WITH_ALARMS: u8 = 9;
@@ -112,6 +116,7 @@ impl State {
         let mut e = Encoder::default();
         let placement = self.stored_placement();
         let version = match placement {
+            _ if self.has_redaction() => VERSION_WITH_REDACTIONS,
             _ if self.has_alarm() => VERSION_WITH_ALARMS,
             _ if self.has_pool() => VERSION_WITH_POOLS,
             Some(_) => VERSION_WITH_PLACEMENT,
@@ -144,6 +149,10 @@ impl State {
         }
         if let Some(placement) = placement {
             put_placement(&mut e, placement);
+        }
+        if version >= VERSION_WITH_REDACTIONS {
+            let redacted: Vec<_> = self.streams.redacted().collect();
+            e.list(redacted.into_iter(), |e, it| put_masks(e, it.id, it.revision(), &it.masks()));
         }
         PendingImage { tables, before_keys, keys: self.shared_keys(), after_keys: e }
     }
@@ -195,6 +204,14 @@ impl State {
             || (version >= VERSION_WITH_POOLS && d.flag("placement")?)
         {
             self.placement = Some(take_placement(d)?);
+        }
+        if version >= VERSION_WITH_REDACTIONS {
+            d.list("redacted streams", |d| {
+                let (id, revision, masks) = take_masks(d)?;
+                self.stream(id).ok_or(Damaged { what: "redacted stream" })?;
+                self.streams.set_masks(id, revision, masks);
+                Ok(())
+            })?;
         }
         Ok(())
     }

@@ -42,7 +42,8 @@ impl Rare {
             // These are short enough for `RARE_BYTES`. A longer value has to add its length.
             None | Some(Properties { is_imported: _, copy_of: _ }) => 0,
         };
-        RARE_BYTES + self.stream_seq.as_ref().map_or(0, Bytes::len) + properties
+        let masks = size_of_val(self.masks.ranges());
+        RARE_BYTES + self.stream_seq.as_ref().map_or(0, Bytes::len) + properties + masks
     }
 }
 

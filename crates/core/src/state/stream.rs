@@ -9,8 +9,10 @@ use bytes::Bytes;
 use super::producers::{LAST_FORGOTTEN, ProducerState, Producers};
 use crate::content::{ContentType, Mode};
 use crate::ids::{
-    Boundary, Lineage, Lsn, NodeTime, Offset, Record, StreamId, StreamName, WallTime,
+    Boundary, Incarnation, Lineage, Lsn, NodeTime, Offset, Record, Revision, StreamId, StreamName,
+    WallTime,
 };
+use crate::masks::Masks;
 use crate::values::{
     Deadline, Life, Now, Origin, ProducerStamp, Properties, PublishTimes, RuleState, Snapshot,
     Volatile,
@@ -90,6 +92,10 @@ pub(crate) struct Rare {
     pub(crate) unmetered_bytes: u64,
     /// The live forks, and the offsets that each inherits.
     pub(crate) forks: BTreeMap<StreamId, Range<Offset>>,
+    /// Changed only by [`super::Streams::set_masks`], like `masks`.
+    pub(crate) revision: Revision,
+    /// The redacted ranges of the bytes that it stores or can read.
+    pub(crate) masks: Masks,
 }
 
 impl Next {
@@ -199,6 +205,24 @@ impl Stream {
     /// Its properties, unless all have their defaults.
     pub fn properties(&self) -> Option<&Arc<Properties>> {
         self.rare()?.properties.as_ref()
+    }
+
+    /// The number of redactions that have changed its messages.
+    #[inline]
+    pub fn revision(&self) -> Revision {
+        self.rare().map_or(Revision::ORIGINAL, |rare| rare.revision)
+    }
+
+    /// The stream at its present revision.
+    #[inline]
+    pub fn incarnation(&self) -> Incarnation {
+        Incarnation { stream: self.id, revision: self.revision() }
+    }
+
+    /// The redacted ranges of the bytes that it stores or can read.
+    #[inline]
+    pub fn masks(&self) -> Masks {
+        self.rare().map(|rare| rare.masks.clone()).unwrap_or_default()
     }
 
     /// The streams that hold the inherited bytes.

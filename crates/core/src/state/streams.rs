@@ -11,7 +11,8 @@ use super::producers::REPLACED_FROM;
 use super::slab::{Slab, Slot};
 use super::{State, Stream};
 use crate::content::ContentType;
-use crate::ids::{StreamId, StreamName};
+use crate::ids::{Revision, StreamId, StreamName};
+use crate::masks::Masks;
 
 /// The maximum number of content types that the streams of a shard share. Clients can use any
 /// number of types, but only the frequent ones matter for memory.
@@ -43,6 +44,8 @@ pub(crate) struct Streams {
     last_content: ContentType,
     /// The streams that have had more than [`REPLACED_FROM`] producers since they were loaded.
     with_many_producers: BTreeSet<StreamId>,
+    /// The streams with masks or a revision.
+    redacted: BTreeSet<StreamId>,
 }
 
 impl Streams {
@@ -56,6 +59,7 @@ impl Streams {
             contents: HashSet::new(),
             last_content: ContentType::default(),
             with_many_producers: BTreeSet::new(),
+            redacted: BTreeSet::new(),
         }
     }
 
@@ -114,6 +118,19 @@ impl Streams {
         }
     }
 
+    /// Replaces the revision and the masks of a stream, if it exists.
+    pub(crate) fn set_masks(&mut self, id: StreamId, revision: Revision, masks: Masks) {
+        if let Some(stream) = self.get_mut(id) {
+            stream.change_rare(|rare| (rare.revision, rare.masks) = (revision, masks));
+            self.redacted.insert(id);
+        }
+    }
+
+    /// The streams with masks or a revision, in the order of their ids.
+    pub(super) fn redacted(&self) -> impl Iterator<Item = &Stream> {
+        self.redacted.iter().filter_map(|id| self.get(*id))
+    }
+
     /// Makes the name of a stream refer to it, unless a newer stream has the name.
     fn name(&mut self, slot: Slot) {
         let slots = &self.slots;
@@ -134,6 +151,7 @@ impl Streams {
         let (slot, _) = found.ok()?.remove();
         let stream = self.slots.take(slot);
         self.with_many_producers.remove(&id);
+        self.redacted.remove(&id);
         // The name is removed only if it refers to this stream.
         let hash = self.hasher.hash(&stream.name);
         if let Ok(named) = self.by_name.find_entry(hash, |named| *named == slot) {
@@ -197,6 +215,11 @@ impl State {
     /// [`State::streams`].
     pub fn streams_unsorted(&self) -> impl Iterator<Item = &Stream> {
         self.streams.iter()
+    }
+
+    /// Whether a stream has masks or a revision.
+    pub fn has_redaction(&self) -> bool {
+        !self.streams.redacted.is_empty()
     }
 
     /// All streams that may forget expired keys, and perhaps a few others, without a scan.

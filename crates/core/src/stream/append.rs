@@ -173,7 +173,7 @@ impl Append {
         let next_offset = stream.tail.plus(bytes);
         let next = Record(stream.next().0 + count);
         let receipt = AppendReceipt {
-            tag: ReadTag { stream: stream.id, end: next_offset, closed: self.close },
+            tag: ReadTag { end: next_offset, closed: self.close, ..stream.tag() },
             next_offset,
             closed: self.close,
             producer: self

@@ -8,7 +8,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::ids::{Offset, StreamId};
+use crate::ids::{Incarnation, Offset};
 pub use crate::position::ReadTag;
 use crate::refusal::Refusal;
 use crate::state::{Snapshot, Stream};
@@ -20,7 +20,7 @@ use crate::values::LeaseName;
 pub struct Conditions {
     /// The incarnation that the request names, or that its head was checked against. The request
     /// changes no other stream of that name, and creates none.
-    pub incarnation: Option<StreamId>,
+    pub incarnation: Option<Incarnation>,
     /// `If-Match`.
     pub if_match: Option<IfMatch>,
     /// `If-None-Match`.
@@ -50,11 +50,19 @@ pub enum Tag {
 }
 
 /// Refuses a read or a write that names another incarnation than the `present` one (§7.1).
-pub fn check_incarnation(named: Option<StreamId>, present: StreamId) -> Result<(), Refusal> {
+#[inline]
+pub fn check_incarnation(named: Option<Incarnation>, present: Incarnation) -> Result<(), Refusal> {
     match named {
-        Some(named) if named != present => Err(Refusal::StreamReplaced),
+        Some(named) if named != present => {
+            check_any_revision(Some(named), present).and(Err(Refusal::StreamRedacted))
+        }
         _ => Ok(()),
     }
+}
+
+/// Like [`check_incarnation`], for a request that may name an earlier revision of the stream.
+pub fn check_any_revision(named: Option<Incarnation>, present: Incarnation) -> Result<(), Refusal> {
+    if named.is_none_or(|it| it.leads_to(present)) { Ok(()) } else { Err(Refusal::StreamReplaced) }
 }
 
 impl Conditions {
@@ -65,7 +73,12 @@ impl Conditions {
 
     /// Checks that the name still belongs to the incarnation that the request was sent for.
     pub(crate) fn check_incarnation(&self, stream: &Stream) -> Result<(), Refusal> {
-        check_incarnation(self.incarnation, stream.id)
+        check_incarnation(self.incarnation, stream.incarnation())
+    }
+
+    /// Whether the write depends on what its sender has read.
+    pub(crate) fn is_on_content(&self) -> bool {
+        self.if_match.is_some() || self.if_none_match.is_some() || self.expected_offset.is_some()
     }
 
     /// Checks the tags and the expected offset against the stream, or against its absence.
@@ -113,7 +126,12 @@ impl Conditions {
 impl Stream {
     /// The tag that names its present state.
     pub(crate) fn tag(&self) -> ReadTag {
-        ReadTag { stream: self.id, end: self.tail, closed: self.closed() }
+        ReadTag {
+            stream: self.id,
+            revision: self.revision(),
+            end: self.tail,
+            closed: self.closed(),
+        }
     }
 }
 

@@ -8,8 +8,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::content::{ContentType, Mode};
 use crate::decision::{Body, CreateReceipt, Data, Decision, Logged, Receipt, Undecided};
-use crate::entry::{Appended, Created, Effects, Entry};
-use crate::ids::{Boundary, Offset, Record, RecordRange, StreamId, StreamName};
+use crate::entry::{Appended, Created, Effects, Entry, Redacted};
+use crate::ids::{Boundary, Offset, Record, RecordRange, Revision, StreamId, StreamName};
 use crate::invalid::{Invalid, code};
 use crate::json::{self, Messages};
 use crate::lifetime::Lifetime;
@@ -123,8 +123,10 @@ impl Create {
             // A fork of a copy is no copy of the same source.
             copy_of: self.properties.copy_of.clone(),
         };
+        let masks = Redacted::inherited(id, inherited.masks.clone());
         let (begun, receipt) = self.begin(id, inherited, now)?;
         group.extend(begun.into_iter().flatten());
+        group.extend(masks.map(Logged::from));
         if properties != Properties::default() {
             group.push(Entry::PropertiesSet { id, properties: Arc::new(properties) }.into());
         }
@@ -236,6 +238,7 @@ impl Create {
         let receipt = CreateReceipt {
             fresh: true,
             id,
+            revision: Revision::ORIGINAL,
             content: content.clone(),
             tail: end.offset,
             closed: self.closed,
@@ -342,6 +345,7 @@ impl CreateReceipt {
         Self {
             fresh: false,
             id: stream.id,
+            revision: stream.revision(),
             content: stream.content.clone(),
             tail: stream.tail,
             closed: stream.closed(),

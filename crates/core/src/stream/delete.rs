@@ -87,10 +87,10 @@ impl State {
         let Some(stream) = self.streams.get_mut(id) else {
             return Effects::default();
         };
-        // Data that no request can reach is dropped. The source and the forks are kept.
+        // Data that no request can reach is dropped. The source, the forks and the masks are kept.
         stream.change_rare(|rare| {
-            let Rare { origin, unmetered_bytes, forks, .. } = std::mem::take(rare);
-            let kept = Rare { origin, unmetered_bytes, forks, ..Rare::default() };
+            let Rare { origin, unmetered_bytes, forks, revision, masks, .. } = std::mem::take(rare);
+            let kept = Rare { origin, unmetered_bytes, forks, revision, masks, ..Rare::default() };
             *rare = Rare { soft_deleted: true, expired, ..kept };
         });
         let extra = stream.extra_mut();

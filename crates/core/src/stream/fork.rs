@@ -10,7 +10,10 @@ use bytes::Bytes;
 use crate::content::ContentType;
 use crate::decision::{Evidence, Undecided};
 use crate::entry::{Effects, Entry};
-use crate::ids::{Boundary, Lineage, NodeTime, Offset, Record, StreamId, StreamName, WallTime};
+use crate::ids::{
+    Boundary, Lineage, NodeTime, Offset, Record, Revision, StreamId, StreamName, WallTime,
+};
+use crate::masks::Masks;
 use crate::refusal::Refusal;
 use crate::state::{Life, Now, Origin, Snapshot, State, Stream, View};
 use crate::values::FORK_DEPTH_MAX;
@@ -44,6 +47,8 @@ pub enum Anchor {
 pub struct ForkEvidence {
     /// The position of the fork offset.
     pub anchor: Evidence,
+    /// The revision that was read. A later one may have masked bytes of the cut message.
+    pub revision: Revision,
     /// The position of the sub-offset, if the request has one.
     pub cut: Option<Cut>,
 }
@@ -76,6 +81,7 @@ pub(crate) struct Inherited {
     pub(crate) piece: Option<Bytes>,
     pub(crate) origin: Option<Origin>,
     pub(crate) snapshot: Option<Box<Snapshot>>,
+    pub(crate) masks: Masks,
 }
 
 impl Inherited {
@@ -93,6 +99,7 @@ impl Inherited {
             source_lacks_rule: false,
             piece: None,
             origin: None,
+            masks: Masks::default(),
             snapshot: start.map(|start| Box::new(Snapshot::placeholder(start))),
         }
     }
@@ -153,6 +160,7 @@ impl Fork {
             discarded_until: source.discarded_until(),
             is_imported: source.properties().is_some_and(|properties| properties.is_imported),
             source_lacks_rule: source.rule().non_empty().is_none(),
+            masks: source.masks().within(source.retained()..start.offset).collect(),
             start,
             piece,
             origin: Some(origin),
@@ -207,7 +215,9 @@ impl Fork {
             );
         }
         let evidence = self.evidence.as_ref().filter(|found| {
-            found.anchor.stream == source.id && found.anchor.offset == anchor.offset
+            found.anchor.stream == source.id
+                && found.revision == source.revision()
+                && found.anchor.offset == anchor.offset
         });
         match evidence.and_then(|found| found.cut.as_ref()).ok_or(Undecided::Stale)? {
             Cut::Boundary(offset, record) => {

@@ -9,9 +9,11 @@ use serde::{Deserialize, Serialize};
 
 use crate::content::{ContentType, Mode};
 use crate::ids::{
-    Boundary, Lineage, Lsn, NodeTime, Offset, Record, StreamId, StreamName, WallTime,
+    Boundary, Incarnation, Lineage, Lsn, NodeTime, Offset, Record, Revision, StreamId, StreamName,
+    WallTime,
 };
 use crate::invalid::{Invalid, code};
+use crate::masks::Masks;
 use crate::position::{OffsetToken, ReadStart, ReadTag};
 use crate::refusal::Refusal;
 use crate::retention_rule::RetentionRule;
@@ -23,6 +25,11 @@ use crate::values::{Properties, WaitsFor};
 pub struct StreamMetadata {
     /// The incarnation.
     pub id: StreamId,
+    /// The number of redactions that have changed its messages.
+    pub revision: Revision,
+    /// The ranges that readers must overwrite. A standby does not get them.
+    #[serde(skip)]
+    pub masks: Masks,
     /// Its name.
     pub name: StreamName,
     /// Its content type.
@@ -90,6 +97,8 @@ impl Stream {
     pub fn metadata(&self) -> StreamMetadata {
         StreamMetadata {
             id: self.id,
+            revision: self.revision(),
+            masks: self.masks(),
             name: self.name.clone(),
             content: self.content.clone(),
             created_at: self.created_at,
@@ -132,9 +141,15 @@ impl StreamMetadata {
         self.snapshot.as_deref().filter(|snapshot| !snapshot.is_placeholder())
     }
 
+    /// The stream at this revision.
+    #[inline]
+    pub fn incarnation(&self) -> Incarnation {
+        Incarnation { stream: self.id, revision: self.revision }
+    }
+
     /// The tag that names this state.
     pub fn tag(&self) -> ReadTag {
-        ReadTag { stream: self.id, end: self.tail, closed: self.closed }
+        ReadTag { stream: self.id, revision: self.revision, end: self.tail, closed: self.closed }
     }
 
     /// Whether it is a copy from a server whose offsets mean something else.
@@ -257,7 +272,7 @@ impl StreamMetadata {
     /// The refusal of a position whose history is discarded.
     pub fn trimmed(&self) -> Refusal {
         Refusal::Trimmed {
-            stream: self.id,
+            incarnation: self.incarnation(),
             retained: self.retained,
             tail: self.tail,
             snapshot: self.snapshot.clone(),

@@ -147,7 +147,10 @@ mod tests {
         let mut state = State::new(shard);
         state.streams.insert(stream);
         let retain = |incarnation| {
-            let conditions = Conditions { incarnation: Some(incarnation), ..Conditions::default() };
+            let conditions = Conditions {
+                incarnation: Some(crate::ids::Incarnation::original(incarnation)),
+                ..Conditions::default()
+            };
             let (name, target) = (name.clone(), Target::Offset(Offset(9)));
             let now = Now::new(NodeTime(1), WallTime(1));
             let retain = Retain { name, target, evidence: None, discarded_until: None, conditions };

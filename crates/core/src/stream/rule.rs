@@ -8,7 +8,7 @@ use std::sync::Arc;
 pub use self::check::{Boundaries, RuleCheck, RuleVerdict, SlowestCursor};
 use crate::decision::{Decision, Receipt, Undecided};
 use crate::entry::{Effects, Entry};
-use crate::ids::{Boundary, BucketId, NodeTime, StreamId, StreamName, WallTime};
+use crate::ids::{Boundary, BucketId, NodeTime, Revision, StreamId, StreamName, WallTime};
 use crate::retention_rule::RetentionRule;
 use crate::state::{Now, Snapshot, State, Stream, View};
 use crate::stream::expiry;
@@ -48,6 +48,7 @@ fn write_if(is_change: bool, entry: Entry) -> Decision {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ApplyRule {
     pub(crate) id: StreamId,
+    revision: Revision,
     rule: RetentionRule,
     action: RuleAction,
 }
@@ -70,8 +71,10 @@ impl ApplyRule {
         let stream = view.shard(self.id.shard())?.stream(self.id);
         match (stream.filter(|stream| stream.rule() == self.rule), self.action) {
             (Some(stream), RuleAction::Trim { boundary, had_snapshot, discarded_until }) => {
-                // A first snapshot lowers the boundary that is due. Later ones only raise it.
-                let is_due = had_snapshot || stream.application_snapshot().is_none();
+                // A first snapshot lowers the boundary that is due. Later ones only raise it, but a
+                // redaction may have dropped the snapshot that covered these messages.
+                let is_due = (had_snapshot || stream.application_snapshot().is_none())
+                    && stream.revision() == self.revision;
                 let Boundary { offset, record } = boundary;
                 if !is_due || offset <= stream.retained() {
                     return Ok(Decision::Repeat(Receipt::Done));

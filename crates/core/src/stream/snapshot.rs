@@ -82,6 +82,7 @@ impl Publish {
         };
         let receipt = PublishReceipt {
             stream: stream.id,
+            revision: stream.revision(),
             snapshot: Arc::new(snapshot.clone()),
             tail: stream.tail,
             retained: if self.retain { offset } else { stream.retained() },
@@ -113,6 +114,7 @@ impl Publish {
         let advance = self.retain && is_below;
         let receipt = Receipt::Published(PublishReceipt {
             stream: stream.id,
+            revision: stream.revision(),
             snapshot: Arc::clone(visible),
             tail: stream.tail,
             retained: if advance { visible.offset } else { stream.retained() },

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use super::Quota;
 use crate::entry::SubscriptionChange as Change;
-use crate::ids::{BucketId, Offset, StreamId, StreamName};
+use crate::ids::{BucketId, Incarnation, Offset, Revision, StreamId, StreamName};
 use crate::refusal::SubscriptionRefusal;
 use crate::state::{Bucket, Stream};
 use crate::values::{
@@ -44,16 +44,29 @@ pub struct Link {
     pub acked: Option<Offset>,
     /// Its tail. Zero if the stream does not exist.
     pub tail: Offset,
-    /// Its retention boundary, if it is trimmed. Only [`Link::with_retention`] sets it.
+    /// Its retention boundary, if it is trimmed. Only [`Link::with_state`] sets it.
     pub retained: Option<Offset>,
+    /// Its revision. Only [`Link::with_state`] sets it.
+    pub revision: Revision,
 }
 
 impl Link {
-    /// The same link with the present retention boundary, which may be beyond an earlier tail.
+    /// The same link with the present revision and retention boundary. That boundary may be beyond
+    /// an earlier tail.
     #[must_use]
-    pub fn with_retention(self, stream: &Stream) -> Self {
+    pub fn with_state(self, stream: &Stream) -> Self {
         let retained = stream.is_trimmed().then_some(stream.retained());
-        Self { retained, tail: self.tail.max(stream.retained()), ..self }
+        Self {
+            retained,
+            tail: self.tail.max(stream.retained()),
+            revision: stream.revision(),
+            ..self
+        }
+    }
+
+    /// The stream at its revision, if it exists.
+    pub fn incarnation(&self) -> Option<Incarnation> {
+        self.stream.map(|stream| Incarnation { stream, revision: self.revision })
     }
 
     /// The offset from which a worker reads. `None` is the start of the stream.
@@ -154,7 +167,8 @@ impl Subscription {
         let stream = tail.map(|tail| tail.stream);
         let acked = stream.and_then(|stream| self.cursors.get(&stream)).copied();
         let tail = tail.map_or(Offset::ZERO, |tail| tail.offset);
-        Some(Link { name: name.clone(), stream, kind, acked, tail, retained: None })
+        let (retained, revision) = (None, Revision::ORIGINAL);
+        Some(Link { name: name.clone(), stream, kind, acked, tail, retained, revision })
     }
 
     /// The link of a stream that exists.

@@ -4,11 +4,11 @@ use std::ops::Range;
 
 use derive_more::Display;
 
-use crate::ids::{Offset, StreamId};
+use crate::ids::{Incarnation, Offset, Revision};
 use crate::position::ReadTag;
 use crate::wire::accept::Representation;
 use crate::wire::coding::Coding;
-use crate::wire::incarnation::{Hex, Incarnation};
+use crate::wire::incarnation::{Hex, IncarnationText};
 
 /// The usual maximum length of a read's tag.
 const USUAL_BYTES: usize = 64;
@@ -26,7 +26,7 @@ pub struct ReadIdentity {
     /// streams have equal ids.
     pub salt: u64,
     /// The incarnation that was read.
-    pub stream: StreamId,
+    pub incarnation: Incarnation,
     /// The start of the answer.
     pub start: Offset,
     /// The end of the answer, exclusive.
@@ -60,11 +60,18 @@ impl ETag {
             Coding::Zstd => "z",
         };
         let mut tag = String::with_capacity(USUAL_BYTES);
-        let numbers = [read.salt, read.stream.0, read.start.0, read.end.0];
-        for (before, number) in ['"', '-', '-', '-'].into_iter().zip(numbers) {
+        let mut push = |before, number| {
             tag.push(before);
             tag.push_str(Hex::of(number).as_str());
+        };
+        let Incarnation { stream, revision } = read.incarnation;
+        push('"', read.salt);
+        push('-', stream.0);
+        if revision != Revision::ORIGINAL {
+            push('.', revision.number().into());
         }
+        push('-', read.start.0);
+        push('-', read.end.0);
         // The letters are not hexadecimal digits, so different reads have different tags.
         tag.extend([form, closed, placeholder, coding, "\""]);
         Self(tag)
@@ -102,7 +109,7 @@ impl StateTag {
     /// `salt` is that of the data directory.
     pub fn new(salt: u64, state: ReadTag) -> Self {
         let mut tag = Self { bytes: [b'"'; USUAL_BYTES], len: 1, incarnation_end: 0 };
-        Incarnation { salt, stream: state.stream }.write(|text| tag.push(text));
+        IncarnationText { salt, incarnation: state.incarnation() }.write(|text| tag.push(text));
         tag.incarnation_end = tag.len;
         tag.push(b"-0-");
         tag.push(Hex::of(state.end.0).digits());
@@ -151,6 +158,7 @@ pub(super) fn listed(line: &str) -> impl Iterator<Item = Listed<'_>> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::ids::StreamId;
     use proptest::prelude::*;
 
     fn forms() -> impl Iterator<Item = (Representation, Coding)> {
@@ -163,7 +171,9 @@ mod tests {
     fn no_two_reads_share_a_tag() {
         let mut seen = std::collections::BTreeSet::new();
         let numbers = [0, 1, 0xa, 0xc, 0x1c, 0xac, 0xca, 0xaca];
-        for (salt, stream, start) in [(0, 0, 0), (0, 0, 1), (0, 1, 0), (1, 0, 0), (0, 0x10, 0)] {
+        let others = [(0, 0, 0, 1), (0, 0, 1, 0), (0, 1, 0, 0), (1, 0, 0, 0), (0, 0x10, 0, 0)];
+        for (salt, stream, revision, start) in [(0, 0, 0, 0)].into_iter().chain(others) {
+            let revision = Revision::after(revision);
             for end in numbers {
                 for (closed, placeholder) in [(false, false), (true, false), (true, true)] {
                     for (representation, coding) in forms() {
@@ -171,7 +181,7 @@ mod tests {
                         let end = Offset(end);
                         let read = ReadIdentity {
                             salt,
-                            stream,
+                            incarnation: Incarnation { stream, revision },
                             start,
                             end,
                             closed,
@@ -182,7 +192,7 @@ mod tests {
                         let etag = ETag::of_read(&read);
                         assert!(etag.is_named_by(etag.as_str()));
                         let text = etag.as_str().trim_matches('"');
-                        let compared = ReadTag { stream, end, closed };
+                        let compared = ReadTag { stream, revision, end, closed };
                         assert_eq!(ReadTag::parse(text, salt), Some(compared), "{text}");
                         assert_eq!(ReadTag::parse(text, salt + 1), None);
                         assert!(seen.insert(etag.0), "{read:?}");
@@ -195,14 +205,17 @@ mod tests {
     proptest! {
         #[test]
         fn a_state_tag_names_its_state_and_contains_the_incarnation(
-            numbers: [u64; 3], shift in 0..64, closed: bool
+            numbers: [u64; 3], shift in 0..64, redactions: Option<u32>, closed: bool
         ) {
             let [salt, stream, end] = numbers.map(|number| number >> shift);
-            let state = ReadTag { stream: StreamId(stream), end: Offset(end), closed };
+            let revision = Revision::after(redactions.unwrap_or(0));
+            let state = ReadTag { stream: StreamId(stream), revision, end: Offset(end), closed };
             let tag = StateTag::new(salt, state);
             let text = str::from_utf8(tag.as_ref()).unwrap();
             prop_assert_eq!(ReadTag::parse(listed(text).next().unwrap().opaque, salt), Some(state));
-            let incarnation = Incarnation { salt, stream: state.stream };
+            let incarnation = IncarnationText { salt, incarnation: state.incarnation() };
+            let parsed = crate::wire::incarnation::parse(&incarnation.to_string(), salt);
+            prop_assert_eq!(parsed, Ok(state.incarnation()));
             prop_assert_eq!(&text[tag.incarnation()], incarnation.to_string());
             prop_assert!(incarnation.matches(&incarnation.to_string()));
             prop_assert!(!incarnation.matches(&(incarnation.to_string() + "0")));

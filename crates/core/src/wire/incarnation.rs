@@ -1,24 +1,23 @@
 //! The identity of a stream, as opposed to its name (`protocol.md` §7.1).
 
 use std::borrow::Cow;
+use std::fmt;
 
-use derive_more::Display;
-
-use crate::ids::StreamId;
+use crate::ids::{Incarnation, Revision, StreamId};
 use crate::invalid::{Invalid, code};
 use crate::wire::query::repeated;
 
 /// The query parameter that restricts a request to one incarnation.
 pub const PARAMETER: &str = "incarnation";
 
-/// The value of `Stream-Incarnation`. Clients treat its text as opaque.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Display)]
-#[display("{}-{}", Hex::of(*salt).as_str(), Hex::of(stream.0).as_str())]
-pub struct Incarnation {
+/// The value of `Stream-Incarnation`: the salt, a hyphen and the id, and after a redaction a dot
+/// and the revision. Clients treat this text as opaque.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct IncarnationText {
     /// A number that is unique to the data directory.
     pub salt: u64,
     /// The stream in that directory.
-    pub stream: StreamId,
+    pub incarnation: Incarnation,
 }
 
 /// The parameter `incarnation` of a query. Any text is valid except the empty one, which a client
@@ -33,30 +32,47 @@ pub(crate) fn parameter(query: &str) -> Result<Option<Cow<'_, str>>, Invalid> {
     Ok(value)
 }
 
-/// The stream that `text` names in the data directory with this `salt`. Any other text except the
-/// empty one gives an id that no stream has.
-pub fn parse(text: &str, salt: u64) -> Result<StreamId, Invalid> {
+/// The incarnation that `text` names in the data directory with this `salt`. Any other text except
+/// the empty one gives an id that no stream has.
+pub fn parse(text: &str, salt: u64) -> Result<Incarnation, Invalid> {
     if text.is_empty() {
         let detail = "an incarnation must be that of an earlier response, not empty";
         return Err(Invalid::new(code::INVALID_REQUEST, detail));
     }
-    let id = text.split_once('-').and_then(|(_, id)| u64::from_str_radix(id, 16).ok());
-    let stream = id.map(StreamId).filter(|&stream| Incarnation { salt, stream }.matches(text));
-    Ok(stream.unwrap_or(StreamId(u64::MAX)))
+    let named = text.split_once('-').and_then(|(_, rest)| Incarnation::from_hex(rest));
+    let named = named.filter(|&incarnation| IncarnationText { salt, incarnation }.matches(text));
+    Ok(named.unwrap_or(Incarnation::original(StreamId(u64::MAX))))
 }
 
-impl Incarnation {
-    /// Whether `text` is exactly the text of this incarnation.
+impl IncarnationText {
+    /// Whether `text` is exactly this text.
     pub fn matches(self, text: &str) -> bool {
-        let is = |digits: &str, number| Hex::of(number).digits() == digits.as_bytes();
-        text.split_once('-').is_some_and(|(salt, id)| is(salt, self.salt) && is(id, self.stream.0))
+        let mut rest = Some(text.as_bytes());
+        self.write(|part| rest = rest.and_then(|rest| rest.strip_prefix(part)));
+        rest.is_some_and(<[u8]>::is_empty)
     }
 
-    /// Passes its text to `put` in parts, at a fraction of the cost of formatting.
+    /// Passes the text to `put` in parts, at a fraction of the cost of formatting.
+    #[inline]
     pub fn write(self, mut put: impl FnMut(&[u8])) {
+        let Incarnation { stream, revision } = self.incarnation;
         put(Hex::of(self.salt).digits());
         put(b"-");
-        put(Hex::of(self.stream.0).digits());
+        put(Hex::of(stream.0).digits());
+        if revision != Revision::ORIGINAL {
+            put(b".");
+            put(Hex::of(revision.number().into()).digits());
+        }
+    }
+}
+
+impl fmt::Display for IncarnationText {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let mut result = Ok(());
+        self.write(|part| {
+            result = result.and_then(|()| f.write_str(str::from_utf8(part).unwrap_or_default()));
+        });
+        result
     }
 }
 

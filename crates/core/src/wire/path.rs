@@ -150,6 +150,8 @@ pub enum Resource {
     Producers,
     /// `…/boundary`
     Boundary,
+    /// `…/redactions`
+    Redactions,
     /// `…/restore`
     Restore,
     /// `…/restore/appends`
@@ -176,6 +178,7 @@ impl Resource {
             Self::Forks => "/forks",
             Self::Producers => "/producers",
             Self::Boundary => "/boundary",
+            Self::Redactions => "/redactions",
             Self::Restore => "/restore",
             Self::RestoreAppends => "/restore/appends",
             Self::RestoreSnapshotAt(_) => "/restore/snapshot/{offset}",
@@ -307,6 +310,12 @@ pub fn encode(surface: Surface, name: &StreamName, resource: &Resource) -> Strin
         _ => path.push_str(template),
     }
     path
+}
+
+/// The path by which a response names another stream than that of its request.
+pub fn of_stream(name: &StreamName) -> String {
+    let surface = if name.bucket().is_base() { Surface::Base } else { Surface::Root };
+    encode(surface, name, &Resource::Stream)
 }
 
 /// A relative reference from one resource of a stream to another, for `Location` and `Link`. It is
@@ -521,6 +530,7 @@ fn resource(below: &[&str]) -> Result<Resource, String> {
         ["info"] => Ok(Resource::Info),
         ["forks"] => Ok(Resource::Forks),
         ["producers"] => Ok(Resource::Producers),
+        ["redactions"] => Ok(Resource::Redactions),
         ["boundary"] => Ok(Resource::Boundary),
         ["restore"] => Ok(Resource::Restore),
         ["restore", "appends"] => Ok(Resource::RestoreAppends),

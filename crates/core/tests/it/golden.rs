@@ -11,10 +11,12 @@ use std::sync::Arc;
 use bytes::Bytes;
 use headwater_core::access::{Key, KeyHash, KeyId, Scopes};
 use headwater_core::content::ContentType;
-use headwater_core::entry::{Appended, Created, Entry, KIND_MAX, SubscriptionChange as Change};
+use headwater_core::entry::{
+    Appended, Created, Entry, KIND_MAX, Redacted, SubscriptionChange as Change,
+};
 use headwater_core::ids::{
-    BlobId, Boundary, BucketId, Lineage, NodeTime, Offset, Record, ShardNo, StreamId, StreamName,
-    SubscriptionName, WallTime,
+    BlobId, Boundary, BucketId, Lineage, NodeTime, Offset, Record, Revision, ShardNo, StreamId,
+    StreamName, SubscriptionName, WallTime,
 };
 use headwater_core::lifetime::{ExpiresAt, Ttl};
 use headwater_core::limits::{BucketLimits, Limit};
@@ -182,7 +184,18 @@ fn entries() -> Vec<(&'static str, Entry)> {
     .into_iter()
     .chain(subscription_entries())
     .chain(placement_entries())
+    .chain(redaction_entries())
     .collect()
+}
+
+fn redaction_entries() -> [(&'static str, Entry); 2] {
+    let masks = [Offset(301)..Offset(302), Offset(304)..Offset(306)].into_iter().collect();
+    let masks_only = Redacted { id: id(1), revision: Revision::ORIGINAL, masks, snapshot: None };
+    let empty = Snapshot { offset: Offset(0), record: Record(0), len: 0, ..snapshot() };
+    let revised =
+        Redacted { revision: Revision::after(200), snapshot: Some(empty), ..masks_only.clone() };
+    [("redacted", revised), ("redacted-masks-only", masks_only)]
+        .map(|(kind, redacted)| (kind, Entry::Redacted(Box::new(redacted))))
 }
 
 fn placement_entries() -> [(&'static str, Entry); 6] {
@@ -383,6 +396,7 @@ fn entries_and_images_match_the_golden_bytes_and_round_trip() {
         ("-pool-placement", with_placement_and(&["subscription-created-pool"])),
         ("-alarm", after(&format!("{leased} alarms-set"))),
         ("-alarm-placement", with_placement_and(&["subscription-created-pool", "alarms-set"])),
+        ("-redacted", after("created-endless appended redacted")),
     ];
     let images = states.each_ref().map(|(part, state)| (part, state.image()));
     let images = images.map(|(part, image)| (format!("image-{}{part}", image[0]), image));

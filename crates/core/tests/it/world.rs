@@ -434,7 +434,7 @@ impl World {
                 _ => Cut::TooFar,
             }),
         };
-        Some(ForkEvidence { anchor: self.at(stream.id, offset), cut })
+        Some(ForkEvidence { anchor: self.at(stream.id, offset), revision: stream.revision(), cut })
     }
 }
 

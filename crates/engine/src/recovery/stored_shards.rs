@@ -11,7 +11,7 @@ use headwater_storage::{
 };
 
 use super::replay::replay;
-use crate::log::salt_of;
+use crate::log::{self, salt_of};
 
 /// The state of some shards, and the data of all.
 pub struct StoredShards {
@@ -54,7 +54,7 @@ impl StoredShards {
 
     /// A reader of all retained messages of a stream. Those of a fork may lie in any shard.
     pub fn messages(&self, stream: &StreamMetadata) -> Reader {
-        self.store.read(stream.id, stream.lineage.as_deref(), stream.retained, stream.tail)
+        log::read(&self.store, stream, stream.retained, stream.tail)
     }
 
     /// The snapshot bodies.

@@ -48,9 +48,9 @@ impl Shards {
         })
     }
 
-    pub(super) fn with_retention(&self, link: Link) -> Link {
+    pub(super) fn with_state(&self, link: Link) -> Link {
         let Some(id) = link.stream else { return link };
-        self.with_stream(id, |stream| link.clone().with_retention(stream)).unwrap_or(link)
+        self.with_stream(id, |stream| link.clone().with_state(stream)).unwrap_or(link)
     }
 
     /// The wake of a subscription, if a worker has its lease.
@@ -77,7 +77,7 @@ impl Shards {
             })
         });
         let wake = wake.ok()??;
-        let links = wake.links.into_iter().map(|link| self.with_retention(link)).collect();
+        let links = wake.links.into_iter().map(|link| self.with_state(link)).collect();
         Some(Wake { links, ..wake })
     }
 

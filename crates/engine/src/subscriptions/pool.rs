@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use headwater_core::ids::{NodeTime, Offset, StreamId, StreamName};
+use headwater_core::ids::{BucketId, NodeTime, Offset, StreamId, StreamName};
 use headwater_core::state::Now;
 use headwater_core::subscription::{TurnFailure, Verb, is_failing, stall_delay_ms};
 use headwater_core::values::{StreamLease, Subscription, Tail};
@@ -112,10 +112,12 @@ impl Pool {
 }
 
 impl Subscriptions {
-    /// Forgets the errors that workers have reported, since they can quote messages that are being
-    /// erased.
-    pub(crate) fn forget_errors(&self) {
-        for pool in self.tracker.lock().tracked.values_mut().filter_map(|it| it.pool.as_mut()) {
+    /// Forgets the errors that workers have reported in the selected buckets, since they can quote
+    /// messages that are being erased.
+    pub(crate) fn forget_errors(&self, selects: impl Fn(&BucketId) -> bool) {
+        let mut tracker = self.tracker.lock();
+        let selected = tracker.tracked.values_mut().filter(|it| selects(it.name.bucket()));
+        for pool in selected.filter_map(|it| it.pool.as_mut()) {
             pool.stalls.forget_errors();
         }
     }

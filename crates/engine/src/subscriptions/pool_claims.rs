@@ -142,7 +142,7 @@ impl Tracker {
             Some((lease.fence(), deadline, link, alarm, Arc::clone(&pool.definition)))
         })??;
         let alarm = alarm.map(|at| Alarm::new(at, self.clock.now().wall));
-        let link = self.shards.with_retention(link);
+        let link = self.shards.with_state(link);
         if link.discarded().is_some() {
             // The ack can arrive before the change of the trim, which would count nothing then.
             self.check(no, tail.stream);

@@ -4,7 +4,9 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use headwater_core::ids::{BucketId, NodeTime, Offset, StreamName, SubscriptionName, WallTime};
+use headwater_core::ids::{
+    BucketId, NodeTime, Offset, Revision, StreamName, SubscriptionName, WallTime,
+};
 use headwater_core::refusal::Refusal;
 use headwater_core::subscription::{Link, LinkType};
 use headwater_core::values::Subscription;
@@ -85,7 +87,7 @@ impl Subscriptions {
         drop(tracker);
         let link = |stream: StreamName| {
             let found = self.shards.links_of(name, std::slice::from_ref(&stream))?.pop();
-            Ok(found.map_or_else(|| missing(stream), |link| self.shards.with_retention(link)))
+            Ok(found.map_or_else(|| missing(stream), |link| self.shards.with_state(link)))
         };
         names.into_iter().map(link).collect()
     }
@@ -139,5 +141,6 @@ fn missing(name: StreamName) -> Link {
         acked: None,
         tail: Offset::ZERO,
         retained: None,
+        revision: Revision::ORIGINAL,
     }
 }

@@ -167,7 +167,7 @@ impl Subscriptions {
     ) -> Result<(Vec<Link>, Option<String>), Refusal> {
         let LinkPage { names, next } = self.shards.link_page(name, after, SCAN_PAGE)?;
         let links = self.shards.links_of(name, &names)?;
-        Ok((links.into_iter().map(|link| self.shards.with_retention(link)).collect(), next))
+        Ok((links.into_iter().map(|link| self.shards.with_state(link)).collect(), next))
     }
 
     /// Whether an ack of these positions would move a cursor. That may not be durable.
@@ -178,7 +178,7 @@ impl Subscriptions {
     ) -> Result<bool, Refusal> {
         for (stream, offset) in acks {
             let links = self.shards.links_of(name, std::slice::from_ref(stream))?;
-            let mut links = links.into_iter().map(|link| self.shards.with_retention(link));
+            let mut links = links.into_iter().map(|link| self.shards.with_state(link));
             // An offset beyond the tail is that of a stream which has been deleted since.
             if links
                 .any(|link| link.read_from().unwrap_or_default() < *offset && *offset <= link.tail)

@@ -13,9 +13,11 @@ pub(super) const VERSION_WITH_FLAGS: u32 = 9;
 const SPLIT_FLAG: u32 = 1;
 const POOLS_FLAG: u32 = 2;
 const ALARMS_FLAG: u32 = 4;
+const REDACTIONS_FLAG: u32 = 8;
 
 /// What a reader of a data directory has to know. A feature is never removed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[expect(clippy::struct_excessive_bools, reason = "each is a stored flag")]
 pub struct Features {
     /// A split has begun.
     pub split: bool,
@@ -23,17 +25,21 @@ pub struct Features {
     pub pools: bool,
     /// An alarm was set in a pool.
     pub alarms: bool,
+    /// A stream was redacted.
+    pub redactions: bool,
 }
 
 impl Features {
     /// The features of a new directory.
-    pub const NONE: Self = Self { split: false, pools: false, alarms: false };
+    pub const NONE: Self = Self { split: false, pools: false, alarms: false, redactions: false };
     /// Only a split.
     pub const SPLIT: Self = Self { split: true, ..Self::NONE };
     /// Only pools.
     pub const POOLS: Self = Self { pools: true, ..Self::NONE };
     /// Pools with alarms.
     pub const ALARMS: Self = Self { alarms: true, ..Self::POOLS };
+    /// Only redactions.
+    pub const REDACTIONS: Self = Self { redactions: true, ..Self::NONE };
 
     /// The features of both.
     #[must_use]
@@ -42,6 +48,7 @@ impl Features {
             split: self.split || other.split,
             pools: self.pools || other.pools,
             alarms: self.alarms || other.alarms,
+            redactions: self.redactions || other.redactions,
         }
     }
 
@@ -68,6 +75,7 @@ impl Features {
         u32::from(self.split) * SPLIT_FLAG
             + u32::from(self.pools) * POOLS_FLAG
             + u32::from(self.alarms) * ALARMS_FLAG
+            + u32::from(self.redactions) * REDACTIONS_FLAG
     }
 
     /// `None` if a flag is unknown.
@@ -76,6 +84,7 @@ impl Features {
             split: flags & SPLIT_FLAG != 0,
             pools: flags & POOLS_FLAG != 0,
             alarms: flags & ALARMS_FLAG != 0,
+            redactions: flags & REDACTIONS_FLAG != 0,
         };
         (known.flags() == flags).then_some(known)
     }

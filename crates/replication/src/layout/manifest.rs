@@ -149,10 +149,11 @@ impl Version {
             segment_lists: self.has_segment_lists,
             pools: self.data_features.pools,
             alarms: self.data_features.alarms,
+            redactions: self.data_features.redactions,
         };
         let mut out = Writer::with_features(VERSION_MAGIC, features);
         out.number(self.data_features.version().into());
-        if features.pools {
+        if features.pools || features.redactions {
             out.number(self.data_features.split.into());
         }
         out.number(self.number).id(self.store_id);
@@ -200,10 +201,10 @@ impl Version {
 
     /// Reads the fields after the version of the data directory.
     fn read(fields: &mut Reader<'_>, data_format: u32) -> Option<Self> {
+        let Features { pools, alarms, redactions, .. } = fields.features;
         Some(Self {
-            data_features: if fields.features.pools {
-                let alarms = fields.features.alarms;
-                manifest::Features { split: fields.flag()?, pools: true, alarms }
+            data_features: if pools || redactions {
+                manifest::Features { split: fields.flag()?, pools, alarms, redactions }
             } else {
                 manifest::Features::of_version(data_format)
             },

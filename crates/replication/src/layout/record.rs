@@ -18,6 +18,7 @@ const SPLIT_FLAG: u64 = 1;
 const SEGMENT_LISTS_FLAG: u64 = 2;
 const POOLS_FLAG: u64 = 4;
 const ALARMS_FLAG: u64 = 8;
+const REDACTIONS_FLAG: u64 = 16;
 
 /// Larger numbers are damage. So decoded numbers can be added without overflow.
 pub(super) const NUMBER_MAX: u64 = 1 << 60;
@@ -30,20 +31,22 @@ pub(super) struct Features {
     pub(super) segment_lists: bool,
     pub(super) pools: bool,
     pub(super) alarms: bool,
+    pub(super) redactions: bool,
 }
 
 impl Features {
     pub(super) const NONE: Self =
-        Self { split: false, segment_lists: false, pools: false, alarms: false };
+        Self { split: false, segment_lists: false, pools: false, alarms: false, redactions: false };
     pub(super) const SPLIT: Self = Self { split: true, ..Self::NONE };
     pub(super) const SEGMENT_LISTS: Self = Self { segment_lists: true, ..Self::NONE };
 
     fn flags(self) -> u64 {
-        let Self { split, segment_lists, pools, alarms } = self;
+        let Self { split, segment_lists, pools, alarms, redactions } = self;
         u64::from(split) * SPLIT_FLAG
             + u64::from(segment_lists) * SEGMENT_LISTS_FLAG
             + u64::from(pools) * POOLS_FLAG
             + u64::from(alarms) * ALARMS_FLAG
+            + u64::from(redactions) * REDACTIONS_FLAG
     }
 
     /// `None` if a flag is unknown.
@@ -53,6 +56,7 @@ impl Features {
             segment_lists: flags & SEGMENT_LISTS_FLAG != 0,
             pools: flags & POOLS_FLAG != 0,
             alarms: flags & ALARMS_FLAG != 0,
+            redactions: flags & REDACTIONS_FLAG != 0,
         };
         (known.flags() == flags).then_some(known)
     }
@@ -192,7 +196,7 @@ mod tests {
 
     #[test]
     fn each_set_of_features_is_written_in_the_oldest_format_that_has_it() {
-        for (flags, format) in [(0, 3), (1, 4), (2, 5), (3, 5), (4, 5), (7, 5), (12, 5), (15, 5)] {
+        for (flags, format) in [(0, 3), (1, 4), (2, 5), (3, 5), (4, 5), (7, 5), (16, 5), (31, 5)] {
             let features = Features::of_flags(flags).unwrap();
             assert_eq!(read(Writer::with_features(MAGIC, features)).unwrap(), (format, features));
         }

@@ -18,7 +18,7 @@ const TARGET_ID: u128 = 7;
 const AUDITED: Audited = Audited { store_id: TARGET_ID };
 
 /// Each golden store, and what its data needs.
-const FORMATS: [(&str, Features); 9] = [
+const FORMATS: [(&str, Features); 10] = [
     ("v1", Features::NONE),
     ("v2", Features::NONE),
     ("v3", Features::NONE),
@@ -28,6 +28,7 @@ const FORMATS: [(&str, Features); 9] = [
     ("v5-pools", Features::POOLS),
     ("v5-pools-split", Features { split: true, ..Features::POOLS }),
     ("v5-alarms", Features::ALARMS),
+    ("v5-redactions", Features::REDACTIONS),
 ];
 
 /// Writes each kind of object.
@@ -87,6 +88,7 @@ fn load(format: &str) -> (Arc<World>, History) {
         "v5-pools" => write(&with_lists(), Features::POOLS),
         "v5-pools-split" => write_target(&with_lists(), Features::POOLS),
         "v5-alarms" => write(&with_lists(), Features::ALARMS),
+        "v5-redactions" => write(&with_lists(), Features::REDACTIONS),
         _ => write(&settings(), Features::NONE),
     };
     let written = std::mem::take(&mut *world.memory.objects());

@@ -28,6 +28,7 @@ pub(crate) mod openapi;
 pub(super) mod producers;
 pub(super) mod purge;
 pub(super) mod read;
+pub(super) mod redact;
 pub(crate) mod refusals;
 pub(super) mod restore;
 pub(super) mod retention;

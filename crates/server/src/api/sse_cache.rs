@@ -4,7 +4,7 @@
 use std::collections::VecDeque;
 
 use bytes::Bytes;
-use headwater_core::ids::{Boundary, Offset, Record, StreamId};
+use headwater_core::ids::{Boundary, Incarnation, Offset, Record};
 use headwater_core::wire::sse::TextEvents;
 use parking_lot::Mutex;
 
@@ -19,7 +19,7 @@ const EVENTS_BYTES_MAX: usize = 1024 * 1024;
 /// bytes.
 #[derive(Debug, Clone, PartialEq)]
 pub(super) struct EventKey {
-    pub(super) stream: StreamId,
+    pub(super) incarnation: Incarnation,
     pub(super) from: Offset,
     pub(super) tail: Offset,
     pub(super) closed: bool,
@@ -82,11 +82,13 @@ impl Events {
 
 #[cfg(test)]
 mod tests {
+    use headwater_core::ids::StreamId;
+
     use super::*;
 
     fn key(stream: u64) -> EventKey {
         EventKey {
-            stream: StreamId(stream),
+            incarnation: Incarnation::original(StreamId(stream)),
             from: Offset(0),
             tail: Offset(1),
             closed: false,

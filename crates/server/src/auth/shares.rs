@@ -6,7 +6,7 @@
 use std::sync::{Arc, Weak};
 
 use headwater_core::access::{Action, NoScopeList, Scope, ScopeList, Subject};
-use headwater_core::ids::{BucketId, Offset, StreamId, StreamName};
+use headwater_core::ids::{BucketId, Incarnation, Offset, StreamName};
 use parking_lot::Mutex;
 use smallvec::SmallVec;
 use tokio::sync::Notify;
@@ -17,7 +17,7 @@ use tokio::task::AbortHandle;
 pub(crate) struct ListVersion {
     /// Tells the data of different servers apart, since ids repeat after a restore.
     pub(crate) salt: u64,
-    pub(crate) stream: StreamId,
+    pub(crate) incarnation: Incarnation,
     pub(crate) tail: Offset,
     /// Whether there is no message, or retention has discarded all.
     pub(crate) is_empty: bool,

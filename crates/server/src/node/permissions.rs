@@ -17,7 +17,7 @@ use std::collections::HashMap;
 use headwater_core::access::{Action, Scope, Scopes, Subject};
 use headwater_core::ids::StreamName;
 use headwater_core::refusal::Refusal;
-use headwater_core::wire::path::{self, Resource, Surface};
+use headwater_core::wire::path;
 
 pub(crate) use self::appends::{CheckedAppends, of_append};
 pub(crate) use self::reads::CheckedRead;
@@ -76,12 +76,8 @@ impl<'a> Permissions<'a> {
         for name in names {
             unless_moved(self.read_for(self.unread_bucket(Action::Read, [*name])).await)?;
         }
-        let with_path = |name: &'n StreamName| {
-            let surface = if name.bucket().is_base() { Surface::Base } else { Surface::Root };
-            (name, path::encode(surface, name, &Resource::Stream))
-        };
         let readable = names.iter().copied().filter(|name| self.shows(Action::Read, name));
-        Ok(readable.map(with_path).collect())
+        Ok(readable.map(|name| (name, path::of_stream(name))).collect())
     }
 
     /// All scopes that the request has in this cluster.

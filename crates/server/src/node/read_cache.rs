@@ -15,7 +15,7 @@ use bytes::Bytes;
 use futures_util::FutureExt as _;
 use futures_util::future::Shared;
 use hashlink::LinkedHashMap;
-use headwater_core::ids::{BlobId, Offset, StreamId};
+use headwater_core::ids::{BlobId, Incarnation, Offset};
 use headwater_core::wire::accept::Representation;
 use headwater_core::wire::coding::Coding;
 use headwater_storage::MemoryCopy;
@@ -68,7 +68,7 @@ pub(crate) enum Key {
 /// The body of a page that ends at the tail of its stream.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub(crate) struct Replay {
-    pub(crate) stream: StreamId,
+    pub(crate) incarnation: Incarnation,
     pub(crate) from: Offset,
     pub(crate) to: Offset,
     pub(crate) representation: Representation,
@@ -349,6 +349,7 @@ fn charged(pieces: Vec<Bytes>, permit: Permit) -> Vec<Bytes> {
 #[cfg(test)]
 mod tests {
     use futures_util::future::join_all;
+    use headwater_core::ids::StreamId;
 
     use super::*;
     use crate::common::limits::budget::tests::tenants;
@@ -426,9 +427,10 @@ mod tests {
     fn replay(cache: &ReadCache, stream: u64) -> Option<Arc<CachedBody>> {
         let room = cache.room_for_replay(Tenant::SOLE, LEN)?;
         let (representation, coding) = (Representation::Array, Coding::Identity);
-        let (stream, from, to) = (StreamId(stream), Offset::ZERO, Offset(LEN));
+        let incarnation = Incarnation::original(StreamId(stream));
+        let (from, to) = (Offset::ZERO, Offset(LEN));
         let pieces = vec![vec![7; usize::try_from(LEN).unwrap()].into()];
-        let replay = Replay { stream, from, to, representation, coding };
+        let replay = Replay { incarnation, from, to, representation, coding };
         Some(cache.keep_replay(replay, Tenant::SOLE, Loaded { pieces, copy: None }, room))
     }
 

@@ -13,7 +13,7 @@ pub(crate) mod webhook;
 use headwater_contract::{DiscardedRange, LinkedStream};
 use headwater_core::ids::Offset;
 use headwater_core::subscription::{Link, LinkType};
-use headwater_core::wire::incarnation::Incarnation;
+use headwater_core::wire::incarnation::IncarnationText;
 
 /// The member `streams` of a subscription, a claim or a webhook.
 pub(crate) fn links_json(links: &[Link], salt: u64) -> Vec<LinkedStream> {
@@ -31,7 +31,9 @@ pub(crate) fn links_json(links: &[Link], salt: u64) -> Vec<LinkedStream> {
                 .map_or_else(|| "-1".into(), |at| at.to_string()),
             tail_offset: link.tail.to_string(),
             has_pending: link.has_pending(),
-            incarnation: link.stream.map(|stream| Incarnation { salt, stream }.to_string()),
+            incarnation: link
+                .incarnation()
+                .map(|incarnation| IncarnationText { salt, incarnation }.to_string()),
             discarded: link.discarded().map(|range| DiscardedRange {
                 from_offset: range.start.to_string(),
                 to_offset: range.end.to_string(),

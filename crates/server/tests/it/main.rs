@@ -59,6 +59,7 @@ mod races;
 mod rates;
 mod reconnects;
 mod records;
+mod redactions;
 mod refusals;
 mod replay_cache;
 mod requests;

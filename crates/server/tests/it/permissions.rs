@@ -125,8 +125,10 @@ fn operations(server: &Headwater) -> Vec<Operation> {
             });
             // Only the operator of the server changes the limits of a bucket, or passes them.
             let sets_limits = template.starts_with("/-/limits/") && at > 0;
-            let about =
-                if sets_limits || template.contains("/restore") { About::Node } else { about };
+            // A redaction can reach forks in any bucket.
+            let is_of_operator =
+                sets_limits || template.contains("/restore") || template.ends_with("/redactions");
+            let about = if is_of_operator { About::Node } else { about };
             let (method, path) = (method.to_uppercase(), path.clone());
             all.push(Operation { method, path, needs, about });
         }

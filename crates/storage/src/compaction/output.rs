@@ -5,6 +5,7 @@ use std::collections::VecDeque;
 use std::ops::Range;
 
 use headwater_core::ids::{Offset, StreamId};
+use headwater_core::masks::Masks;
 use headwater_format::footer::StreamPart;
 use smallvec::SmallVec;
 
@@ -23,6 +24,8 @@ pub struct NeededData {
     pub ranges: SmallVec<[Range<Offset>; 1]>,
     /// Whether data before this part is needed.
     pub older: bool,
+    /// The redacted ranges of the stream, whose original bytes are not needed.
+    pub masks: Masks,
 }
 
 /// A run to write.
@@ -43,7 +46,8 @@ pub(super) struct Part {
 impl NeededData {
     /// All data from a message boundary on is needed, or none.
     pub fn starting_at(from: Option<Offset>, older: bool) -> Self {
-        Self { ranges: from.into_iter().map(|from| from..Offset(u64::MAX)).collect(), older }
+        let ranges = from.into_iter().map(|from| from..Offset(u64::MAX)).collect();
+        Self { ranges, older, masks: Masks::default() }
     }
 
     /// The needed ranges inside `span`.
@@ -53,14 +57,14 @@ impl NeededData {
     }
 }
 
-/// The output for the runs of one stream, which are in ascending order. They are joined up to
-/// `joined_bytes_max`.
+/// The output for the runs of one stream, and the masks to apply to it. The runs are in ascending
+/// order, and are joined up to `joined_bytes_max`.
 pub(super) fn of_stream(
     runs: &[SourceRun],
     joined_bytes_max: u64,
     need: &dyn Fn(StreamId, Offset, Offset) -> NeededData,
-) -> VecDeque<OutputRun> {
-    let mut output = VecDeque::new();
+) -> (VecDeque<OutputRun>, Masks) {
+    let (mut output, mut masks) = (VecDeque::new(), Masks::default());
     for same_files in runs.chunk_by(|one, next| one.files == next.files) {
         let (first, last) = (&same_files[0], &same_files[same_files.len() - 1]);
         let (mut parts, mut needs_older) = (Vec::new(), false);
@@ -68,6 +72,7 @@ pub(super) fn of_stream(
             let needed = need(run.stream, run.span.first, run.span.end());
             parts.extend(needed.within(run.span).map(|bytes| Part { source: run.source, bytes }));
             needs_older |= needed.older;
+            masks = needed.masks.with(&masks);
         }
         match (&parts[..], output.back_mut()) {
             ([], _) if needs_older => output.push_back(OutputRun::empty(first, last.span)),
@@ -81,7 +86,7 @@ pub(super) fn of_stream(
             })),
         }
     }
-    output
+    (output, masks)
 }
 
 impl OutputRun {

@@ -4,6 +4,7 @@ use std::ops::Deref;
 
 use bytes::{Bytes, BytesMut};
 use headwater_core::ids::{Offset, Record};
+use headwater_core::masks::Masks;
 use headwater_format::codec::{CHUNK_BYTES, chunk_crcs};
 use headwater_format::error::Result;
 use headwater_format::group::Head;
@@ -36,6 +37,21 @@ impl Chunk {
     /// A chunk that ends with a message.
     pub(super) fn new(offset: Offset, record: Record, bytes: Bytes, ends: Ends) -> Self {
         Self { offset, record, bytes, ends, continues: 0, times: Vec::new() }
+    }
+
+    /// The offset after its last byte.
+    pub(crate) fn end(&self) -> Offset {
+        self.offset.plus(self.bytes.len() as u64)
+    }
+
+    /// Applies `masks` to a copy of the bytes, since caches share them with other readers.
+    #[cold]
+    pub(super) fn mask(&mut self, masks: &Masks) {
+        if !masks.is_applied(self.offset, &self.bytes) {
+            let mut copy = self.bytes.to_vec();
+            masks.apply(self.offset, &mut copy);
+            self.bytes = copy.into();
+        }
     }
 }
 

@@ -67,13 +67,14 @@ impl FileRange {
 }
 
 impl Reader {
-    /// The next bytes as a file range, if there are enough of them and they were verified recently.
-    /// After `None`, the caller must use [`Reader::next`]. This never waits for the disk.
+    /// The next bytes as a file range, if there are enough of them, they were verified recently,
+    /// and no mask is ahead. After `None`, the caller must use [`Reader::next`]. This never waits
+    /// for the disk.
     ///
     /// It is only for readers of [bytes without message boundaries](Reader::bytes_only).
     pub fn next_file_range(&mut self) -> Option<FileRange> {
         let piece = *self.pieces.last()?;
-        if !self.ready.is_empty() {
+        if !self.ready.is_empty() || self.masks.overlaps(piece.from..piece.to) {
             return None;
         }
         let open = self.open.as_ref().map(|open| open.block);

@@ -3,8 +3,11 @@
 //! 1. [`Store::end_log_file`], so that no file with a deleted byte gets further frames;
 //! 2. a checkpoint of all shards, which replaces all images;
 //! 3. [`Store::begin_rewrite`]. Compaction then replaces all log files below the checkpoint, since
-//!    their entries have names and attributes, and each segment with a byte that is not needed;
+//!    their entries have names and attributes, and each segment with a byte that is not needed,
+//!    or that is redacted and not overwritten yet;
 //! 4. [`Store::remove_replaced`].
+
+use std::sync::Arc;
 
 use headwater_core::ids::{Lsn, Offset, StreamId};
 use headwater_format::error::{Error, Kind, Result};
@@ -19,6 +22,7 @@ use super::state::{ManifestState, Rewrite, total_bytes};
 use super::{Store, Task};
 use crate::compaction::{NeededData, Plan};
 use crate::location::FileRef;
+use crate::read::Reader;
 use crate::space::Use;
 
 /// After a pause, a rewrite may catch up on this much of its rate, in microseconds.
@@ -201,9 +205,9 @@ impl<T: Send> Store<T> {
         let next = self.next_to_check(rewrite, manifest);
         let Some(segment) = next.filter(|_| !self.waits(rewrite)) else { return Ok(has_news) };
         self.location.prefetch_tables(rewrite.unchecked_segments(manifest));
-        match self.usage(FileRef::of_segment(segment), need) {
-            Ok((usage, cost)) => {
-                if usage.wasted() > 0 {
+        match self.needs_rewrite(segment, need) {
+            Ok((needs_rewrite, cost)) => {
+                if needs_rewrite {
                     rewrite.wasteful.push(*segment);
                     compacting.unreadable.remove(&FileRef::of_segment(segment));
                 }
@@ -220,6 +224,36 @@ impl<T: Send> Store<T> {
         rewrite.unchecked = Some([segment.no + 1, last]);
         rewrite.unchecked_bytes = rewrite.unchecked_bytes.saturating_sub(segment.len);
         Ok(true)
+    }
+
+    /// Whether a segment has bytes to erase, and the cost of that check in bytes. Redacted ranges
+    /// are read, so that nothing has to remember which files have their original bytes.
+    fn needs_rewrite(
+        &self,
+        segment: &Segment,
+        need: &dyn Fn(StreamId, Offset, Offset) -> NeededData,
+    ) -> Result<(bool, u64)> {
+        let mut masked = Vec::new();
+        let note = |run, masks| masked.push((run, masks));
+        let (usage, mut cost) = self.usage(FileRef::of_segment(segment), need, note)?;
+        if usage.wasted() > 0 {
+            return Ok((true, cost));
+        }
+        for (run, masks) in masked {
+            let (mut from, end) = (run.span.first, run.span.end());
+            while let Some(mask) = masks.within(from..end).next() {
+                let (context, path) = (Arc::clone(&self.context), vec![run.source]);
+                let mut reader =
+                    Reader::over(context, run.stream, path, mask.start, end).bytes_only();
+                let Some(chunk) = reader.next()? else { break };
+                cost += chunk.bytes.len() as u64;
+                if !masks.is_applied(chunk.offset, &chunk.bytes) {
+                    return Ok((true, cost));
+                }
+                from = chunk.end();
+            }
+        }
+        Ok((false, cost))
     }
 
     /// `None` if all segments are checked, or if a whole batch waits for its rewrite.

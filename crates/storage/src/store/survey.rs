@@ -11,6 +11,7 @@
 use std::sync::atomic::Ordering;
 
 use headwater_core::ids::{Offset, StreamId};
+use headwater_core::masks::Masks;
 use headwater_format::error::Result;
 use headwater_format::footer::StreamPart;
 use headwater_format::log_file::FileNo;
@@ -18,7 +19,7 @@ use headwater_format::log_file::FileNo;
 use super::state::{ManifestState, find_segment};
 use super::waste::Usage;
 use super::{Store, Task};
-use crate::compaction::{NeededData, RUN_COST_BYTES, Runs};
+use crate::compaction::{NeededData, RUN_COST_BYTES, Runs, SourceRun};
 use crate::location::FileRef;
 
 /// A survey is due when the segments' bytes, divided by this number, were released.
@@ -131,7 +132,7 @@ impl<T: Send> Store<T> {
         if self.retries.is_due(&task) {
             let segment = file_ref.segment.and_then(|no| find_segment(&state.manifest, no));
             self.location.prefetch_tables(segment.copied().as_slice());
-            match self.usage(file_ref, need) {
+            match self.usage(file_ref, need, |_, _| {}) {
                 Ok((usage, cost)) => {
                     survey.waste.insert(file_ref, usage);
                     survey.cost += cost + FILE_COST_BYTES;
@@ -164,11 +165,13 @@ impl<T: Send> Store<T> {
         survey.begin(logs, manifest);
     }
 
-    /// The content of a file, and the cost of its survey in bytes.
+    /// The content of a file, and the cost of its survey in bytes. `masked` gets each run that has
+    /// redacted ranges, unless the file is a log file without an index.
     pub(super) fn usage(
         &self,
         file_ref: FileRef,
         need: &dyn Fn(StreamId, Offset, Offset) -> NeededData,
+        mut masked: impl FnMut(SourceRun, Masks),
     ) -> Result<(Usage, u64)> {
         let mut usage = Usage::default();
         let mut cost = 0;
@@ -177,6 +180,7 @@ impl<T: Send> Store<T> {
             let needed = need(stream, span.first, span.end());
             usage.needed += needed.within(span).map(|it| it.end.since(it.start)).sum::<u64>();
             cost += RUN_COST_BYTES;
+            needed.masks
         };
         if let Some(parts) = self.location.unindexed_parts(file_ref) {
             for (stream, span) in parts {
@@ -185,7 +189,10 @@ impl<T: Send> Store<T> {
         } else {
             let mut runs = Runs::open(&self.location, file_ref)?;
             while let Some(run) = runs.peek() {
-                count(run.stream, run.span);
+                let masks = count(run.stream, run.span);
+                if masks.overlaps(run.span.first..run.span.end()) {
+                    masked(*run, masks);
+                }
                 runs.advance(&self.location)?;
             }
         }

@@ -17,6 +17,7 @@ mod history;
 mod lineage;
 mod lookup_race;
 mod maintenance;
+mod masks;
 mod misplaced_files;
 mod purge;
 mod recovery;

@@ -3,6 +3,7 @@
 use std::ops::Range;
 
 use headwater_core::ids::{BlobId, NodeTime, Offset, StreamId};
+use headwater_core::masks::Masks;
 use headwater_storage::{
     Deletions, Kind, LogFileEnd, MemDisk, NeededData, Options, RewriteProgress, StoredPurge, Use,
 };
@@ -18,6 +19,7 @@ struct World {
     disk: MemDisk,
     model: Model,
     is_needed: Vec<bool>,
+    masks: Masks,
     /// The time of the store, in milliseconds.
     now: u64,
 }
@@ -28,7 +30,8 @@ fn id() -> StreamId {
 
 impl World {
     fn new() -> Self {
-        Self { disk: MemDisk::new(), model: Model::default(), is_needed: Vec::new(), now: 1_000 }
+        let (model, is_needed, masks) = Default::default();
+        Self { disk: MemDisk::new(), model, is_needed, masks, now: 1_000 }
     }
 
     fn append(&mut self, store: &TestStore, count: usize) {
@@ -61,6 +64,7 @@ impl World {
         store.begin_rewrite();
         let ranges = self.ranges();
         let need = |of, start, _| NeededData {
+            masks: if of == id() { self.masks.clone() } else { Masks::default() },
             ranges: ranges.iter().filter(|_| of == id()).cloned().collect(),
             older: of == id() && ranges.first().is_some_and(|first| first.start < start),
         };
@@ -111,6 +115,43 @@ fn exactly_the_needed_messages_stay_through_repeated_purges_with_many_gaps() {
             assert_eq!(store.remove_replaced(mark, true).unwrap(), Some(Vec::new()));
             world.check(&store);
         }
+    }
+}
+
+#[test]
+fn a_purge_overwrites_exactly_the_masked_bytes_and_rewrites_no_clean_segment() {
+    let (mut rng, mut world) = (Rng::new(1), World::new());
+    let options = Options { segment_bytes: 2_000, long_run_bytes: 100, ..small() };
+    let segments = |world: &World| {
+        let files = world.disk.contents().into_iter().filter(|(path, _)| path.ends_with(".seg"));
+        files.map(|(path, _)| path).collect::<Vec<_>>()
+    };
+    for round in 0..4 {
+        let (store, _) = open_with(&world.disk, round + 1, options.clone()).unwrap();
+        world.append(&store, 150);
+        let (all, tail) = (world.model.messages(id()).concat(), world.model.tail(id()));
+        // From the second round on, most of these messages are in segments.
+        let starts = (0..tail.0).step_by(MESSAGE_BYTES as usize).filter(|_| rng.one_in(20));
+        let added = starts.map(|start| Offset(start + 4)..Offset(start + MESSAGE_BYTES));
+        world.masks = world.masks.with(&added.collect());
+        let mark = world.rewrite(&store);
+        assert_eq!(store.remove_replaced(mark, true).unwrap(), Some(Vec::new()));
+
+        let mut expected = all.clone();
+        world.masks.apply(Offset::ZERO, &mut expected);
+        let read = chunks(&mut store.read(id(), None, Offset::ZERO, tail)).unwrap();
+        assert!(read.iter().flat_map(|chunk| &chunk.bytes).eq(&expected), "round {round}");
+        for mask in world.masks.ranges() {
+            let original = &all[mask.start.0 as usize..mask.end.0 as usize];
+            for (path, bytes) in world.disk.contents() {
+                assert!(!bytes.windows(original.len()).any(|it| it == original), "{path}");
+            }
+        }
+
+        let before = segments(&world);
+        let mark = world.rewrite(&store);
+        assert_eq!(store.remove_replaced(mark, true).unwrap(), Some(Vec::new()));
+        assert!(before.len() > 1 && segments(&world).starts_with(&before), "round {round}");
     }
 }
 

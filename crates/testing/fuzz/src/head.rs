@@ -2,7 +2,7 @@
 
 use headwater_core::access::{Action, Scope, Subject};
 use headwater_core::content::{CONTENT_TYPE_BYTES_MAX, ContentType};
-use headwater_core::ids::{Offset, StreamId, StreamName};
+use headwater_core::ids::{Incarnation, Offset, StreamId, StreamName};
 use headwater_core::invalid::{Invalid, SHOWN_CHARS_MAX, code};
 use headwater_core::lifetime::Lifetime;
 use headwater_core::wire::accept::Representation;
@@ -237,7 +237,7 @@ fn conditions(map: &HeaderMap, fields: Fields<'_>) {
     }
     let etag = ETag::of_read(&ReadIdentity {
         salt: 1,
-        stream: StreamId(2),
+        incarnation: Incarnation::original(StreamId(2)),
         start: Offset(3),
         end: Offset(4),
         closed: true,

@@ -20,9 +20,9 @@ pub(crate) fn run(data: &[u8]) {
     let Some(message) = round_trip::<ToStandby>(data) else { return };
     let client = Client::new(0, Duration::ZERO);
     client.receive(message.clone(), Duration::ZERO);
-    if let ToStandby::Update(stream, _, Some(piece)) = message {
+    if let ToStandby::Update(_, Ok(stream), Some(piece)) = message {
         let (from, to) = (Offset(piece.offset.0.saturating_add(1)), piece.end());
-        let read = pin!(client.read(stream, from, to));
+        let read = pin!(client.read(stream.incarnation(), from, to));
         if let Poll::Ready(Ok(rest)) = read.poll(&mut Context::from_waker(Waker::noop())) {
             assert!(piece.bytes[piece.bytes.len().min(1)..].starts_with(&rest.bytes));
         }

@@ -69,7 +69,7 @@ fn fork_evidence(
     let Some(anchor) = evidence(engine, metadata, Target::Offset(offset))? else { return Ok(None) };
     let Some(record) = anchor.record.filter(|_| fork.sub_offset > 0 && offset < metadata.tail)
     else {
-        return Ok(Some(ForkEvidence { anchor, cut: None }));
+        return Ok(Some(ForkEvidence { anchor, revision: metadata.revision, cut: None }));
     };
     let sub = fork.sub_offset;
     let cut = if metadata.is_json() {
@@ -88,7 +88,7 @@ fn fork_evidence(
             _ => Cut::Piece(first_bytes(engine, metadata, (offset, end), sub)?),
         }
     };
-    Ok(Some(ForkEvidence { anchor, cut: Some(cut) }))
+    Ok(Some(ForkEvidence { anchor, revision: metadata.revision, cut: Some(cut) }))
 }
 
 fn first_bytes(

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
-use headwater_core::ids::{Offset, Record, StreamId};
+use headwater_core::ids::{Incarnation, Offset, Record};
 
 use crate::wire::Piece;
 
@@ -19,14 +19,14 @@ const AGE_MAX: Duration = Duration::from_secs(5);
 #[derive(Default)]
 pub(super) struct Cache {
     /// By incarnation and *end*. Pieces may overlap.
-    pieces: BTreeMap<(StreamId, Offset), Piece>,
+    pieces: BTreeMap<(Incarnation, Offset), Piece>,
     /// The keys of `pieces` with the times of their arrival, the oldest first.
-    order: VecDeque<((StreamId, Offset), Duration)>,
+    order: VecDeque<((Incarnation, Offset), Duration)>,
     bytes: usize,
 }
 
 impl Cache {
-    pub(super) fn insert(&mut self, stream: StreamId, piece: Piece, now: Duration) {
+    pub(super) fn insert(&mut self, stream: Incarnation, piece: Piece, now: Duration) {
         let key = (stream, piece.end());
         if self.pieces.get(&key).is_some_and(|known| known.offset <= piece.offset) {
             return;
@@ -49,13 +49,13 @@ impl Cache {
     }
 
     /// The first bytes between two offsets.
-    pub(super) fn get(&self, stream: StreamId, from: Offset, to: Offset) -> Option<Piece> {
+    pub(super) fn get(&self, stream: Incarnation, from: Offset, to: Offset) -> Option<Piece> {
         let ends = (stream, Offset(from.0.checked_add(1)?))..=(stream, Offset(u64::MAX));
         slice(self.pieces.range(ends).next()?.1, from, to)
     }
 
     /// The ordinal of the message that starts at `offset`, if that is known.
-    pub(super) fn boundary(&self, stream: StreamId, offset: Offset) -> Option<Record> {
+    pub(super) fn boundary(&self, stream: Incarnation, offset: Offset) -> Option<Record> {
         let before = self.get(stream, Offset(offset.0.checked_sub(1)?), offset)?;
         (!before.ends.is_empty()).then(|| Record(before.record.0.saturating_add(1)))
     }
@@ -81,9 +81,11 @@ fn size(piece: &Piece) -> usize {
 
 #[cfg(test)]
 mod tests {
+    use headwater_core::ids::StreamId;
+
     use super::*;
 
-    const STREAM: StreamId = StreamId(7);
+    const STREAM: Incarnation = Incarnation::original(StreamId(7));
 
     /// Messages of two bytes.
     fn piece(from: u32, to: u32) -> Piece {
@@ -109,7 +111,10 @@ mod tests {
         }
         let boundaries = [3, 4, 5, 12, 14].map(|at| cache.boundary(STREAM, Offset(at)));
         assert_eq!(boundaries, [None, Some(Record(2)), None, Some(Record(6)), None]);
-        assert_eq!(cache.get(StreamId(6), Offset(4), Offset(6)), None);
+        let redacted = Incarnation { revision: STREAM.revision.next(), ..STREAM };
+        for other in [Incarnation::original(StreamId(6)), redacted] {
+            assert_eq!(cache.get(other, Offset(4), Offset(6)), None);
+        }
     }
 
     #[test]

@@ -9,7 +9,7 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
-use headwater_core::ids::StreamId;
+use headwater_core::ids::Incarnation;
 use tokio::sync::oneshot;
 
 use crate::wire::{AccessVersion, Answer, Call, Piece, Query, ToOwner};
@@ -27,7 +27,7 @@ pub(super) struct Calls {
     ping: Option<Duration>,
     pending: BTreeMap<u64, Pending>,
     /// The pending queries, with the callers that share the call of an earlier one.
-    queries: BTreeMap<(StreamId, Query), Vec<Sender>>,
+    queries: BTreeMap<(Incarnation, Query), Vec<Sender>>,
     /// The sent calls without a reply that count for [`CALLS_MAX`].
     in_flight: usize,
     last_queued: u64,
@@ -37,7 +37,7 @@ pub(super) struct Calls {
 
 struct Pending {
     sender: Sender,
-    query: Option<(StreamId, Query)>,
+    query: Option<(Incarnation, Query)>,
     is_in_flight: bool,
 }
 
@@ -70,7 +70,7 @@ impl Calls {
     }
 
     /// Queues a query, unless the same one is pending.
-    pub(super) fn add_query(&mut self, stream: StreamId, query: Query) -> Reply {
+    pub(super) fn add_query(&mut self, stream: Incarnation, query: Query) -> Reply {
         let Some(others) = self.queries.get_mut(&(stream, query)) else {
             return self.add(None, Call::Query(stream, query)).1;
         };
@@ -118,7 +118,7 @@ impl Calls {
         &mut self,
         no: u64,
         result: Result<Answer, Fault>,
-    ) -> Option<(StreamId, Piece)> {
+    ) -> Option<(Incarnation, Piece)> {
         let Pending { sender, query, is_in_flight } = self.pending.remove(&no)?;
         self.in_flight -= usize::from(is_in_flight);
         for other in query.and_then(|query| self.queries.remove(&query)).into_iter().flatten() {

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use headwater_core::ids::{BlobId, StreamId};
+use headwater_core::ids::{BlobId, Incarnation, StreamId};
 
 use super::Client;
 use crate::Fault;
@@ -17,6 +17,8 @@ impl Client {
         blob: BlobId,
         len: u64,
     ) -> Result<Vec<Bytes>, Fault> {
+        // The bytes of a blob are the same in each revision.
+        let stream = Incarnation::original(stream);
         let mut pieces = Vec::new();
         let mut start = 0;
         while start < len {

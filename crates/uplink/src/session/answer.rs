@@ -70,7 +70,7 @@ impl<H: Host> Caller<H> {
                 Ok(Answer::Metadata(Box::new(self.lookup(&lookup).await?)))
             }
             Call::MultiAppend(request) => Box::pin(self.multi_append(request)).await,
-            Call::Query(stream, query) => Box::pin(self.query(stream, query)).await,
+            Call::Query(asked, query) => Box::pin(self.query(asked.stream, query)).await,
             Call::Renew(stream, name) => {
                 Box::pin(engine.renew_for_read(stream, &name)).await??;
                 Ok(Answer::Done)

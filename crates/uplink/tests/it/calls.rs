@@ -4,7 +4,7 @@ use std::pin::pin;
 use std::time::Duration;
 
 use futures_util::FutureExt as _;
-use headwater_core::ids::{Offset, Record, StreamId};
+use headwater_core::ids::{Incarnation, Offset, Record, Revision, StreamId};
 use headwater_uplink::wire::{Answer, Call, Piece, ToOwner, ToStandby};
 use headwater_uplink::{Client, Fault, SILENCE_MAX};
 
@@ -45,9 +45,25 @@ fn calls_above_the_limit_wait_for_a_reply_and_a_ping_does_not() {
 }
 
 #[test]
+fn a_reader_of_a_later_revision_shares_no_call_and_no_piece() {
+    let client = Client::new(0, START);
+    let read = |redactions| {
+        let stream = Incarnation { stream: StreamId(1), revision: Revision::after(redactions) };
+        client.read(stream, Offset(0), Offset(2))
+    };
+    let (mut original, mut redacted) = (pin!(read(0)), pin!(read(1)));
+    assert!((&mut original).now_or_never().is_none() && (&mut redacted).now_or_never().is_none());
+    assert_eq!(sent(&client).len(), 2);
+    let piece = Piece { offset: Offset(0), record: Record(0), bytes: "ab".into(), ends: vec![2] };
+    client.receive(ToStandby::Reply(1, Ok(Answer::Piece(piece))), START);
+    assert!(original.now_or_never().is_some());
+    assert!(redacted.now_or_never().is_none() && read(2).now_or_never().is_none());
+}
+
+#[test]
 fn readers_of_the_same_messages_share_one_call_and_later_ones_need_none() {
     let client = Client::new(0, START);
-    let read = |from| client.read(StreamId(1), Offset(from), Offset(4));
+    let read = |from| client.read(Incarnation::original(StreamId(1)), Offset(from), Offset(4));
     let (mut first, mut second) = (pin!(read(0)), pin!(read(0)));
     assert!((&mut first).now_or_never().is_none() && (&mut second).now_or_never().is_none());
     assert_eq!(sent(&client).len(), 1);

@@ -14,11 +14,12 @@ use headwater_core::content::ContentType;
 use headwater_core::ids::{
     BlobId, Boundary, BucketId, Lsn, NodeTime, Offset, Record, StreamId, StreamName,
 };
-use headwater_core::ids::{SubscriptionName, WallTime};
+use headwater_core::ids::{Incarnation, Revision, SubscriptionName, WallTime};
 use headwater_core::invalid::{Invalid, code};
 use headwater_core::json::Messages;
 use headwater_core::lifetime::{ExpiresAt, Lifetime, Ttl};
 use headwater_core::limits::Rate;
+use headwater_core::masks::Masks;
 use headwater_core::multi_append::{MultiAppend, NewStream, StreamAppend};
 use headwater_core::position::ReadTag;
 use headwater_core::refusal::Refusal;
@@ -40,7 +41,9 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 const ID: StreamId = StreamId(1);
-const TAG: ReadTag = ReadTag { stream: ID, end: Offset(2), closed: true };
+const REVISION: Revision = Revision::after(14);
+const REVISED: Incarnation = Incarnation { stream: ID, revision: REVISION };
+const TAG: ReadTag = ReadTag { stream: ID, revision: REVISION, end: Offset(2), closed: true };
 const VERSION: AccessVersion = AccessVersion { salt: 3, epoch: 4, number: 5 };
 
 fn bucket() -> BucketId {
@@ -99,20 +102,23 @@ fn calls() -> Vec<Call> {
         Call::Lookup(Lookup::Newest(name())),
         Call::Lookup(Lookup::Durable(name())),
         Call::Lookup(Lookup::Incarnation(ID)),
-        Call::Query(ID, Query::Locate(Location::Offset(Offset(2)))),
-        Call::Query(ID, Query::Locate(Location::Record(Record(2)))),
-        Call::Query(ID, Query::Locate(end)),
-        Call::Query(ID, Query::Read(Offset(2), Offset(3))),
+        Call::Query(REVISED, Query::Locate(Location::Offset(Offset(2)))),
+        Call::Query(REVISED, Query::Locate(Location::Record(Record(2)))),
+        Call::Query(REVISED, Query::Locate(end)),
+        Call::Query(REVISED, Query::Read(Offset(2), Offset(3))),
         Call::Renew(ID, name()),
         Call::Join(ID, 2),
         Call::AwaitCreation(bucket(), vec![name()]),
-        Call::Append(append(Body::Message("m".into())), conditions.clone()),
+        Call::Append(
+            append(Body::Message("m".into())),
+            Conditions { incarnation: Some(REVISED), ..conditions.clone() },
+        ),
         Call::MultiAppend(MultiAppend { bucket: bucket(), appends, is_atomic: true, lease }),
         Call::BucketRate(bucket(), Tokens::Request),
         Call::JoinBucket(bucket()),
         Call::CountReads(vec![(bucket(), 300)]),
         Call::Rate(RateKey::User(1), Tokens::Request),
-        Call::Query(ID, Query::ReadSnapshot(BlobId(2), 3)),
+        Call::Query(REVISED, Query::ReadSnapshot(BlobId(2), 3)),
         Call::IsErased(BlobId(2), Duration::new(3, 4)),
     ]
 }
@@ -122,6 +128,8 @@ fn metadata() -> Box<StreamMetadata> {
     let subscription = SubscriptionName::new(bucket(), "s").expect("a valid id");
     Box::new(StreamMetadata {
         id: ID,
+        revision: REVISION,
+        masks: Masks::default(),
         name: name(),
         content: ContentType::json(),
         created_at: NodeTime(2),
@@ -166,8 +174,16 @@ fn results() -> Vec<Result<Answer, Fault>> {
         records: Some(records),
     });
     let (content, tail) = (ContentType::json(), Offset(8));
-    let created =
-        CreateReceipt { fresh: true, id: ID, content, tail, closed: false, records, producer };
+    let created = CreateReceipt {
+        fresh: true,
+        id: ID,
+        revision: REVISION,
+        content,
+        tail,
+        closed: false,
+        records,
+        producer,
+    };
     let differs = Refused(Refusal::StreamDiffers { part: "content type".into() });
     let many = vec![Ok(Receipt::Created(created)), Err(differs)];
     vec![
@@ -182,6 +198,7 @@ fn results() -> Vec<Result<Answer, Fault>> {
         Ok(Answer::SnapshotBytes("abc".into())),
         Ok(Answer::IsErased(true)),
         Err(Refusal::from(Invalid::new(code::INVALID_HEADER, "a \"text\"")).into()),
+        Err(Refusal::StreamRedacted.into()),
         Err(Fault::AccessChanged),
         Err(Fault::Declined),
         Err(Fault::Discarded),

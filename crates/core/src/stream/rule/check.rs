@@ -102,7 +102,8 @@ impl RuleCheck {
         storage: &B,
     ) -> Result<RuleVerdict, B::Error> {
         let Self { metadata, rule, now, .. } = self;
-        let apply = |action| Some(ApplyRule { id: metadata.id, rule: *rule, action });
+        let (id, revision) = (metadata.id, metadata.revision);
+        let apply = |action| Some(ApplyRule { id, revision, rule: *rule, action });
         let wait = rule.max_unacked_age.or(rule.default_wait());
         // The default wait delays neither `max-age` nor `delete-after`, which can be legal
         // deadlines.

@@ -5,7 +5,7 @@ use std::collections::HashSet;
 use serde::Deserialize;
 
 use super::{Members, invalid_at, request, stream_name};
-use crate::ids::{BucketId, StreamId, StreamName};
+use crate::ids::{BucketId, Incarnation, StreamName};
 use crate::invalid::{Invalid, code, shown};
 use crate::position::{OffsetToken, ReadStart};
 use crate::refusal::Refusal;
@@ -23,7 +23,7 @@ pub struct StreamRead {
     /// Where to begin: a value of the parameter `offset`.
     pub offset: ReadStart,
     /// The only stream of this name that may be read.
-    pub incarnation: Option<StreamId>,
+    pub incarnation: Option<Incarnation>,
     /// The refusal of the offset by an imported stream, if it has the form of other servers.
     pub foreign_form: Option<Box<Invalid>>,
     /// The read fails if the stream has a snapshot, with which the client would rather begin.
@@ -34,7 +34,7 @@ impl StreamRead {
     /// The position at which this read of `stream` begins. It is a record only if storage has to
     /// find the exact one: see [`Self::tail_bytes`].
     pub fn start(&self, stream: &StreamMetadata) -> Result<Start, Refusal> {
-        check_incarnation(self.incarnation, stream.id)?;
+        check_incarnation(self.incarnation, stream.incarnation())?;
         if let Some(foreign) = self.foreign_form.as_ref().filter(|_| stream.is_imported()) {
             return Err(Refusal::Invalid((**foreign).clone()));
         }

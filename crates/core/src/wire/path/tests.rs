@@ -87,6 +87,7 @@ fn every_resource_is_reached_on_every_surface() {
         ("/forks", Resource::Forks),
         ("/producers", Resource::Producers),
         ("/boundary", Resource::Boundary),
+        ("/redactions", Resource::Redactions),
         ("/download", Resource::Download),
     ] {
         let name = in_demo("a b");

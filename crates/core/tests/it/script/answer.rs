@@ -37,6 +37,7 @@ pub(super) fn receipt_word(receipt: &Receipt, wrote: bool) -> &'static str {
         Receipt::Published(_) => "publish repeated",
         Receipt::Retained { .. } if wrote => "retained",
         Receipt::Retained { .. } => "retention repeated",
+        Receipt::Redacted(_) => unreachable!("no script redacts"),
     }
 }
 
@@ -61,6 +62,7 @@ fn receipt(receipt: &Receipt, word: &str) -> String {
             published.retained.0
         ),
         Receipt::Retained { retained } => format!("{word} retained={}", retained.0),
+        Receipt::Redacted(_) => unreachable!("no script redacts"),
     }
 }
 

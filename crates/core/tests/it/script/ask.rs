@@ -7,7 +7,8 @@ use headwater_core::access::{Key, KeyHash, KeyId, Scopes};
 use headwater_core::command::{Body, Command, StoredBlob};
 use headwater_core::content::ContentType;
 use headwater_core::ids::{
-    BlobId, Boundary, NodeTime, Offset, Record, ShardNo, StreamId, StreamName, SubscriptionName,
+    BlobId, Boundary, Incarnation, NodeTime, Offset, Record, ShardNo, StreamId, StreamName,
+    SubscriptionName,
 };
 use headwater_core::limits::Limit;
 use headwater_core::multi_append::MultiDecision;
@@ -141,7 +142,8 @@ impl Session {
         ] {
             map.extend(words.take(word).map(|value| (name, HeaderValue::from_str(value).unwrap())));
         }
-        let incarnation = words.take("sent-to").map(|name| self.readers[name]);
+        let incarnation =
+            words.take("sent-to").map(|name| Incarnation::original(self.readers[name]));
         let conditions = Fields::of(&map).conditions(&stream_name("demo/a"), 0);
         Conditions { incarnation, ..conditions.expect(words.place) }
     }

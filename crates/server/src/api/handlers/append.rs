@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use headwater_core::command::{AppendReceipt, Body, BodySize, TypedCommand};
 use headwater_core::content::{ContentType, Mode};
-use headwater_core::ids::{RecordRange, StreamId, StreamName};
+use headwater_core::ids::{Incarnation, RecordRange, StreamName};
 use headwater_core::state::ProducerStamp;
 use headwater_core::stream::append::Append;
 use headwater_core::stream::condition::Conditions;
@@ -130,7 +130,7 @@ impl AppendHeaders {
     }
 
     /// The command of an append to the incarnation of the stream that the request was sent for.
-    fn of(self, append: Append, incarnation: Option<StreamId>) -> TypedCommand<AppendReceipt> {
+    fn of(self, append: Append, incarnation: Option<Incarnation>) -> TypedCommand<AppendReceipt> {
         let Self { producer, retry_age_ms, stream_seq, close, record_match, conditions } = self;
         let append = Append { producer, retry_age_ms, stream_seq, close, record_match, ..append };
         TypedCommand::append(append).only_if(Conditions { incarnation, ..conditions })

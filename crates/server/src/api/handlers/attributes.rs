@@ -18,9 +18,9 @@ use crate::node::OwnerHandle;
 
 pub(crate) async fn get(owner: &OwnerHandle, stream_ref: StreamRef) -> HandlerResult {
     let metadata = owner.handle.requested_stream(&stream_ref).await?;
-    let json = metadata.attributes.unwrap_or(Bytes::from_static(b"{}"));
+    let json = metadata.attributes.clone().unwrap_or(Bytes::from_static(b"{}"));
     let mut reply = respond::json_body(StatusCode::OK, Body::Full(json));
-    owner.handle.set_incarnation(reply.headers_mut(), metadata.id);
+    owner.handle.set_incarnation(reply.headers_mut(), metadata.incarnation());
     Ok(reply)
 }
 

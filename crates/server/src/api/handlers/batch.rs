@@ -37,11 +37,11 @@ pub(crate) async fn append(
     check_encoding(fields)?;
     if let Err(mismatch) = batch.check_content(&metadata) {
         // The refusal shows the metadata, which has to be durable for that.
-        owner.handle.requested_stream(&stream_ref).await?;
+        owner.handle.requested_or_redacted(&stream_ref).await?;
         return Err(mismatch.into());
     }
     let conditions = fields.conditions(&stream_ref.name, owner.handle.salt())?;
-    let stream = stream_ref.incarnation.unwrap_or(metadata.id);
+    let stream = stream_ref.incarnation.unwrap_or(metadata.incarnation());
     let conditions = Conditions { incarnation: Some(stream), ..conditions };
     let BufferedBody { bytes, share } = app.bodies.take(body, app.bodies.longest_append()).await?;
     let mut appends = Vec::new();

@@ -145,7 +145,7 @@ fn set_headers(
     metadata: &StreamMetadata,
     framing: &Framing,
 ) {
-    engine.set_incarnation(headers, metadata.id);
+    engine.set_incarnation(headers, metadata.incarnation());
     stream_headers(headers, metadata);
     framing.set_headers(headers, metadata);
     if metadata.is_json() {

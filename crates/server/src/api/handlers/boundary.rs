@@ -16,7 +16,7 @@ pub(crate) async fn get(owner: &OwnerHandle, head: &Head, stream_ref: StreamRef)
         if let Some(Boundary { offset, record }) = owner.unless_outdated(&stream, found).await? {
             let record = stream.is_json().then_some(record.0);
             let found = contract::Boundary { offset: offset.0, record };
-            return Ok(owner.handle.json_about(stream.id, &found));
+            return Ok(owner.handle.json_about(stream.incarnation(), &found));
         }
     }
     Err(Failure::unsettled())

@@ -130,7 +130,12 @@ async fn reply(
     respond::insert_text(headers, header::CONTENT_TYPE, created.content.as_str());
     owner.handle.set_state_tag(
         headers,
-        ReadTag { stream: created.id, end: created.tail, closed: created.closed },
+        ReadTag {
+            stream: created.id,
+            revision: created.revision,
+            end: created.tail,
+            closed: created.closed,
+        },
     );
     respond::next_offset(headers, created.tail);
     headers.insert(header::CACHE_CONTROL, respond::NO_STORE);
@@ -185,7 +190,7 @@ async fn find_fork_evidence(
         _ => None,
     };
     let anchor = Evidence { stream: metadata.id, offset: anchor, record };
-    Ok(Some(ForkEvidence { anchor, cut }))
+    Ok(Some(ForkEvidence { anchor, revision: metadata.revision, cut }))
 }
 
 /// The position `sub_offset` after a boundary below the tail, counted in messages on JSON

@@ -42,7 +42,7 @@ pub(crate) async fn get(
         }
         let mut reply = answer?;
         let headers = reply.headers_mut();
-        engine.set_incarnation(headers, metadata.id);
+        engine.set_incarnation(headers, metadata.incarnation());
         let disposition = content_disposition(metadata.name.local());
         respond::insert_text(headers, header::CONTENT_DISPOSITION, &disposition);
         headers.insert(header::CONTENT_SECURITY_POLICY, respond::SANDBOX);

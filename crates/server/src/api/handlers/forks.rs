@@ -1,7 +1,7 @@
 //! `GET {stream}/forks`: the forks of a stream (`protocol.md` §27).
 
 use headwater_contract::{Fork, ForkListing, Page};
-use headwater_core::ids::StreamId;
+use headwater_core::ids::{Incarnation, StreamId};
 use headwater_core::refusal::Refusal;
 use headwater_core::wire::query::ListingQuery;
 use headwater_engine::Relative;
@@ -22,19 +22,20 @@ pub(crate) async fn list(
         Err(gone @ Failure::Refused(Refusal::StreamDeleted | Refusal::StreamNotFound)) => {
             owner.engine.with_forks(&stream_ref.name).ok_or(gone)?
         }
-        stream => stream?.id,
+        stream => stream?.incarnation(),
     };
     let query = ListingQuery::parse(head.uri.query())?;
     let after = query.cursor(parse_cursor)?;
     let limit = query.limit as usize;
-    let mut forks = owner.engine.forks(stream, after, limit + 1).wait().await??;
+    let mut forks = owner.engine.forks(stream.stream, after, limit + 1).wait().await??;
     let has_more = forks.len() > limit;
     forks.truncate(limit);
     let names: Vec<_> = forks.iter().filter_map(|fork| fork.name.as_ref()).collect();
     let paths = app.permissions(&owner.handle, head).paths(&names).await?;
     let entry = |fork: &Relative| {
         let path = paths.get(fork.name.as_ref()?)?;
-        let incarnation = owner.handle.incarnation(fork.id).to_string();
+        let incarnation = Incarnation { stream: fork.id, revision: fork.revision };
+        let incarnation = owner.handle.incarnation(incarnation).to_string();
         Some(Fork { path: path.clone(), incarnation, offset: fork.offset.0 })
     };
     let entries: Vec<_> = forks.iter().filter_map(entry).collect();

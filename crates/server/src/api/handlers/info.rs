@@ -45,5 +45,5 @@ pub(crate) async fn get(
         producers: details.producers,
         live_readers: details.readers,
     };
-    Ok(owner.handle.json_about(stream.id, &info))
+    Ok(owner.handle.json_about(stream.incarnation(), &info))
 }

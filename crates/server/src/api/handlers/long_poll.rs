@@ -58,7 +58,10 @@ pub(crate) async fn read(
     loop {
         let changed = pin!(watch.changed());
         metadata = match watch.lookup(engine).await? {
-            Ok(newest) => newest,
+            Ok(newest) if newest.revision == metadata.revision => newest,
+            // A response has one revision. The next request finds out about the redaction.
+            Ok(_redacted) if position.is_up_to_date(&metadata) => break,
+            Ok(_redacted) => metadata,
             // As at a failover, the client gets its position. Its next request waits.
             Err(refusal)
                 if refusal.is_of_placement()

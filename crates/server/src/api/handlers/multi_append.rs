@@ -5,7 +5,7 @@ use std::collections::HashSet;
 use bytes::Bytes;
 use headwater_core::command::{MultiReceipt, Receipt};
 use headwater_core::content::Mode;
-use headwater_core::ids::{BucketId, Offset, RecordRange, StreamId, StreamName};
+use headwater_core::ids::{BucketId, Incarnation, Offset, RecordRange, StreamName};
 use headwater_core::multi_append::{MultiAppend, StreamAppend};
 use headwater_core::refusal::Refusal;
 use headwater_core::values::ProducerSeq;
@@ -289,7 +289,7 @@ fn report<'a>(
 struct Accepted {
     /// The status of the same request on one stream.
     status: StatusCode,
-    stream: StreamId,
+    stream: Incarnation,
     next_offset: Offset,
     records: Option<RecordRange>,
     producer: Option<ProducerSeq>,
@@ -302,7 +302,7 @@ impl Accepted {
         match receipt {
             MultiReceipt::Appended(it) => Self {
                 status: super::append::status(it, sent.size.messages > 0),
-                stream: it.tag.stream,
+                stream: it.tag.incarnation(),
                 next_offset: it.next_offset,
                 records: it.records,
                 producer: it.producer,
@@ -311,7 +311,7 @@ impl Accepted {
             },
             MultiReceipt::Created(it) => Self {
                 status: if it.fresh { StatusCode::CREATED } else { StatusCode::OK },
-                stream: it.id,
+                stream: Incarnation { stream: it.id, revision: it.revision },
                 next_offset: it.tail,
                 records: (it.content.mode() == Mode::Json).then_some(it.records),
                 producer: it.producer,

@@ -31,5 +31,5 @@ pub(crate) async fn list(owner: &OwnerHandle, head: &Head, stream_ref: StreamRef
         producers: entries.collect(),
         page: Page::new(found.last().filter(|_| has_more).map(|(id, _)| id.to_string())),
     };
-    Ok(owner.handle.json_about(stream.id, &page))
+    Ok(owner.handle.json_about(stream.incarnation(), &page))
 }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use headwater_core::ids::Offset;
-use headwater_core::position::EventId;
+use headwater_core::position::{EventId, ReadTag};
 use headwater_core::stream::read::{Beyond, Start, StreamMetadata};
 use headwater_core::wire::accept::Representation;
 use headwater_core::wire::coding::Coding;
@@ -68,7 +68,8 @@ pub(crate) async fn read(
         }
         let start = metadata.start(query.start.as_ref())?;
         let is_beyond_tail = matches!(start, Start::Beyond(_));
-        let (asked, stream, retained) = (query.start.clone(), metadata.id, metadata.retained);
+        let (asked, stream, retained) =
+            (query.start.clone(), metadata.incarnation(), metadata.retained);
         let start = match asked {
             Some(ReadStart::Since(since)) => Box::pin(engine.start_since(&metadata, since)).await,
             Some(ReadStart::TailBytes(count)) => {
@@ -235,18 +236,19 @@ fn nothing_yet(
     reply
 }
 
-/// `HEAD {stream}`: metadata. It does not extend a sliding TTL.
+/// `HEAD {stream}`: metadata. It does not extend a sliding TTL. Writers use it to check that their
+/// stream still exists, so it accepts an earlier revision, and repeats that.
 pub(crate) async fn head(
     engine: &EngineHandle,
     encoders: &Encoders,
     head: &Head,
     stream_ref: StreamRef,
 ) -> HandlerResult {
-    let metadata = engine.requested_stream(&stream_ref).await?;
-
+    let metadata = engine.requested_or_redacted(&stream_ref).await?;
+    let revision = stream_ref.incarnation.map_or(metadata.revision, |named| named.revision);
     let mut reply = http::Response::new(Body::empty());
     let headers = reply.headers_mut();
-    engine.set_state_tag(headers, metadata.tag());
+    engine.set_state_tag(headers, ReadTag { revision, ..metadata.tag() });
     head_headers(engine, principal(head), headers, &metadata)?;
     headers.insert(header::CACHE_CONTROL, respond::NO_STORE);
     encoders.vary(headers, &metadata);

@@ -36,19 +36,19 @@ pub(crate) async fn append(
     let framed = Representation::Frames.media_type();
     let is_framed = fields.content_type()?.is_some_and(|it| it.media_type() == framed);
     let mut conditions = fields.conditions(&stream_ref.name, owner.handle.salt())?;
-    conditions.incarnation = Some(stream.id);
+    conditions.incarnation = Some(stream.incarnation());
     let BufferedBody { bytes, share } = app.bodies.take(body, app.bodies.longest_append()).await?;
     let (messages, is_json) =
         (if is_framed { frames(bytes)? } else { vec![bytes] }, stream.is_json());
     let body = blocking(move || Ok(body_of(&messages, is_json))).await?;
-    let append = Append::new(stream_ref.name, Some(stream.content), body);
+    let append = Append::new(stream_ref.name, Some(stream.content.clone()), body);
     let command = TypedCommand::append(append).only_if(conditions);
     let options = SubmitOptions { recording: None, metering: Metering::Restore };
     let pending = owner.submit_with(&command, options).await?;
     let receipt = pending.wait().await?.receipt()??;
     drop(share);
     let mut reply = respond::status(StatusCode::NO_CONTENT);
-    owner.handle.set_incarnation(reply.headers_mut(), stream.id);
+    owner.handle.set_incarnation(reply.headers_mut(), stream.incarnation());
     respond::next_offset(reply.headers_mut(), receipt.next_offset);
     Ok(reply)
 }

@@ -37,7 +37,7 @@ pub(crate) async fn retain(
     };
     for _ in 0..ATTEMPTS_MAX {
         let metadata = owner.handle.requested_stream(&stream_ref).await?;
-        retain.conditions.incarnation.get_or_insert(metadata.id);
+        retain.conditions.incarnation.get_or_insert(metadata.incarnation());
         retain.evidence = owner.evidence(&metadata, target).await?;
         retain.discarded_until = owner.written_before(&metadata, target, retain.evidence).await;
         match owner.submit(head, &TypedCommand::retain(retain.clone())).await?.wait().await? {
@@ -46,7 +46,7 @@ pub(crate) async fn retain(
             Outcome::Accepted(retained) => {
                 let mut reply = respond::status(StatusCode::NO_CONTENT);
                 respond::insert(reply.headers_mut(), h::STREAM_RETAINED_OFFSET, retained);
-                owner.handle.set_incarnation(reply.headers_mut(), metadata.id);
+                owner.handle.set_incarnation(reply.headers_mut(), metadata.incarnation());
                 return Ok(reply);
             }
         }

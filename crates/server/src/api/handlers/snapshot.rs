@@ -9,7 +9,7 @@ use bytes::{Bytes, BytesMut};
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use headwater_core::command::{AsCommand, Command, PublishReceipt, TypedCommand};
 use headwater_core::content::ContentType;
-use headwater_core::ids::BlobId;
+use headwater_core::ids::{BlobId, Incarnation};
 use headwater_core::refusal::Refusal;
 use headwater_core::state::Snapshot;
 use headwater_core::stream::read::StreamMetadata;
@@ -96,7 +96,7 @@ async fn decide<C: AsCommand>(
 ) -> Result<C::Receipt, Failure> {
     for _ in 0..ATTEMPTS_MAX {
         let metadata = owner.handle.metadata(&publish.name).await?;
-        publish.conditions.incarnation.get_or_insert(metadata.id);
+        publish.conditions.incarnation.get_or_insert(metadata.incarnation());
         publish.evidence = owner.evidence(&metadata, publish.target).await?;
         if publish.retain && publish.blob.is_some() {
             publish.discarded_until =
@@ -158,7 +158,8 @@ async fn discard_unless_published(uploaded: UploadedSnapshot) {
 fn reply(owner: &OwnerHandle, receipt: &PublishReceipt) -> Reply {
     let mut reply = respond::status(StatusCode::NO_CONTENT);
     let headers = reply.headers_mut();
-    owner.handle.set_incarnation(headers, receipt.stream);
+    let PublishReceipt { stream, revision, .. } = *receipt;
+    owner.handle.set_incarnation(headers, Incarnation { stream, revision });
     respond::next_offset(headers, receipt.tail);
     respond::snapshot(headers, &receipt.snapshot);
     respond::insert(headers, h::STREAM_RETAINED_OFFSET, receipt.retained);
@@ -178,7 +179,7 @@ pub(crate) async fn redirect(
     let headers = reply.headers_mut();
     let StreamRef { surface, name, .. } = &stream_ref;
     let path = path::reference(head.uri.path(), *surface, name, [&Resource::Snapshot, &to]);
-    owner.handle.set_incarnation(headers, metadata.id);
+    owner.handle.set_incarnation(headers, metadata.incarnation());
     respond::insert(headers, header::LOCATION, with_access_of(head, path));
     respond::snapshot(headers, snapshot);
     headers.insert(header::CACHE_CONTROL, respond::NO_STORE);
@@ -224,7 +225,7 @@ async fn view(
     let fields = Fields::of(&head.headers);
     let mut reply = Response::new(Body::empty());
     let headers = reply.headers_mut();
-    owner.handle.set_incarnation(headers, metadata.id);
+    owner.handle.set_incarnation(headers, metadata.incarnation());
     let incarnation = headers.get(h::STREAM_INCARNATION).and_then(|value| value.to_str().ok());
     if !is_expected(head, &digest, &etag, incarnation) {
         return Err(Refusal::SnapshotPrecondition(metadata.snapshot.clone()).into());

@@ -176,7 +176,7 @@ pub(crate) fn over(engine: &EngineHandle, metadata: &StreamMetadata, last: &Offs
         OffsetToken::At(offset) => metadata.tail.min(*offset),
         _ => metadata.tail,
     };
-    engine.set_incarnation(headers, metadata.id);
+    engine.set_incarnation(headers, metadata.incarnation());
     respond::next_offset(headers, next);
     if metadata.closed && next == metadata.tail {
         headers.insert(h::STREAM_CLOSED, respond::TRUE);
@@ -307,7 +307,13 @@ impl LiveReader {
             let mut changed = pin!(self.watch.changed());
             let publications = Some(self.watch.publications());
             if self.seen != publications {
-                self.metadata = self.watch.lookup(&self.engine).await??;
+                let newest = self.watch.lookup(&self.engine).await??;
+                // A response has one revision. The next request finds out about the redaction.
+                if newest.revision != self.metadata.revision {
+                    self.ended = true;
+                    return Ok(self.control_if_new().map_or(Step::End, Step::Send));
+                }
+                self.metadata = newest;
                 let events = self.next_events().await?;
                 self.seen = publications.filter(|_| self.at_end() && self.records_left.is_none());
                 if let Some(bytes) = events {
@@ -501,9 +507,9 @@ impl LiveReader {
 
     /// The key of the next event in the cache.
     fn event_key(&self, from: Offset) -> EventKey {
-        let StreamMetadata { id, tail, closed, first, .. } = self.metadata;
+        let StreamMetadata { tail, closed, first, .. } = self.metadata;
         EventKey {
-            stream: id,
+            incarnation: self.metadata.incarnation(),
             from,
             tail,
             closed,

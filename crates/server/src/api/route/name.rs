@@ -27,6 +27,7 @@ pub(crate) enum RouteName {
     Forks,
     Producers,
     Boundary,
+    Redact,
 
     // table/multi.rs
     MultiAppend,

@@ -53,7 +53,7 @@ impl Route {
             // A missing or replaced stream is reported before an unused header.
             let Ok(incarnation) = engine.check_stream_request(name, head) else { return Ok(()) };
             let stream_ref = StreamRef { surface: *surface, name: name.clone(), incarnation };
-            engine.requested_stream(&stream_ref).await?;
+            engine.requested_or_redacted(&stream_ref).await?;
         }
         let (code, what) = match self.dropped_header(head, call.body) {
             Some(name) => (code::INVALID_HEADER, format!("the header {name}")),

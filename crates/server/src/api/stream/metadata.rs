@@ -85,7 +85,7 @@ pub(crate) fn entry(
     StreamEntry {
         stream_id: (!is_base).then(|| name.to_owned()),
         path: is_base.then(|| name.to_owned()),
-        incarnation: owner.handle.incarnation(metadata.id).to_string(),
+        incarnation: owner.handle.incarnation(metadata.incarnation()).to_string(),
         status: if metadata.closed { StreamStatus::Closed } else { StreamStatus::Open },
         content_type: metadata.content.as_str().to_owned(),
         tail_offset: metadata.tail.0,

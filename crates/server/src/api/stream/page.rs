@@ -107,7 +107,7 @@ pub(crate) fn read_tag(
 ) -> ETag {
     ETag::of_read(&ReadIdentity {
         salt: engine.salt(),
-        stream: metadata.id,
+        incarnation: metadata.incarnation(),
         start,
         end,
         closed: metadata.closed && end >= metadata.tail,
@@ -227,8 +227,8 @@ impl Read {
         let form = Form::new(metadata.is_json(), representation, page);
         let mut len = form.len(page);
         let coding = compressor.as_ref().map_or(Coding::Identity, Compressor::coding);
-        let (stream, from, to) = (metadata.id, page.from.offset, page.to.offset);
-        let replay = Replay { stream, from, to, representation, coding };
+        let (incarnation, from, to) = (metadata.incarnation(), page.from.offset, page.to.offset);
+        let replay = Replay { incarnation, from, to, representation, coding };
         let replay_len = len.filter(|len| self.is_replay && CACHED_REPLAY_BYTES.contains(len));
         if let Some(body) = replay_len.and_then(|_| engine.cached_replay(&app.read_cache, replay)) {
             engine.count_read(&app.telemetry, metadata, to.since(from));

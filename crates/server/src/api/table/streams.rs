@@ -8,7 +8,7 @@ use crate::api::Call;
 use crate::api::call::with_file;
 use crate::api::handlers::{
     append, attributes, batch, bootstrap, boundary, create, delete, download, forks, info,
-    producers, read, retention, rule, snapshot,
+    producers, read, redact, retention, rule, snapshot,
 };
 use crate::api::route::Handler::Stream;
 use crate::api::route::docs::{
@@ -210,6 +210,13 @@ pub(super) const ROUTES: &[Route] = &[
         .docs("Boundary", "The start of the message that has the byte at an offset")
         .returns::<contract::Boundary>()
         .query(&[("offset", "Any position in the stream. Required.")]),
+    post("{stream}/redactions", RouteName::Redact, Permission::Node(Action::Admin))
+        .owner(Stream(|owner, call, stream, _| Box::pin(redact::redact(owner, call, stream))))
+        .audit_log(Recorded::As("redact_stream"))
+        .docs("Redactions", "Overwrite ranges of messages with x, also in sources and forks")
+        .body(JSON)
+        .accepts::<contract::NewRedaction>()
+        .returns::<contract::Redaction>(),
 ];
 
 /// Generators of clients know neither of the real types, and by the first one return the bytes.

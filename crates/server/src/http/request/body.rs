@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use h2::RecvStream;
-use headwater_core::ids::StreamId;
+use headwater_core::ids::Incarnation;
 use http::{HeaderMap, header};
 use http_body::Body as _;
 use hyper::body::Incoming;
@@ -81,7 +81,7 @@ struct Replay {
     /// What follows the early piece, before the rest from the connection.
     put_back: PutBack,
     /// The incarnation that an attempt has bound the write to.
-    incarnation: Option<StreamId>,
+    incarnation: Option<Incarnation>,
 }
 
 enum Source {
@@ -222,12 +222,12 @@ impl RequestBody {
     }
 
     /// The incarnation that an earlier attempt has bound the write to.
-    pub(crate) fn incarnation(&self) -> Option<StreamId> {
+    pub(crate) fn incarnation(&self) -> Option<Incarnation> {
         self.replay.as_ref()?.incarnation
     }
 
     /// Binds later attempts to an incarnation.
-    pub(crate) fn bind(&mut self, incarnation: StreamId) {
+    pub(crate) fn bind(&mut self, incarnation: Incarnation) {
         self.replay.iter_mut().for_each(|replay| replay.incarnation = Some(incarnation));
     }
 

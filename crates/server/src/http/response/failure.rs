@@ -6,9 +6,10 @@ use std::time::Duration;
 use headwater_core::invalid::Invalid;
 use headwater_core::limits::{EffectiveLimit, Limit};
 use headwater_core::position::ReadTag;
-use headwater_core::refusal::{Refusal, SubscriptionRefusal};
+use headwater_core::refusal::{RedactionRefusal, Refusal, SubscriptionRefusal};
 use headwater_core::wire::etag::ETag;
 use headwater_core::wire::headers as h;
+use headwater_core::wire::path;
 use headwater_core::wire::path::PathError;
 use headwater_core::wire::problem::{Effect, Problem};
 use headwater_engine::{self as engine, EngineError};
@@ -343,6 +344,15 @@ impl Failure {
                 {
                     problem.extra.push(("current_holder", holder.as_str().into()));
                     problem.extra.push(("generation", (*generation).into()));
+                }
+                if refusal.is_of_revision() {
+                    problem.extra.push(("redacted", true.into()));
+                }
+                if let Refusal::Redaction(refusal) = &refusal
+                    && let RedactionRefusal::Snapshot { stream, snapshot } = &**refusal
+                {
+                    problem.extra.push(("stream", path::of_stream(stream).into()));
+                    problem.extra.push(("snapshot_offset", snapshot.offset.to_string().into()));
                 }
                 if let Refusal::BucketMoved { store } | Refusal::KeyMoved { store } = &refusal {
                     problem.effect = Some(Effect::NotApplied);

@@ -7,7 +7,7 @@ use std::task::Poll;
 
 use futures_util::future::{BoxFuture, Either};
 use headwater_core::command::{AppendReceipt, BodySize, TypedCommand};
-use headwater_core::ids::{StreamId, StreamName};
+use headwater_core::ids::{Incarnation, StreamName};
 use headwater_core::multi_append::{MultiAppend, StreamAppend};
 use headwater_core::refusal::Refusal;
 use headwater_core::state::ProducerStamp;
@@ -46,7 +46,7 @@ impl EngineHandle {
         stream_ref: &StreamRef,
         body: &mut RequestBody,
         limit: SizeLimit,
-    ) -> Result<(BufferedBody, Option<StreamId>), Failure> {
+    ) -> Result<(BufferedBody, Option<Incarnation>), Failure> {
         if let Some(taken) = poll_fn(|cx| Poll::Ready(limit.arrived(body, cx))).await {
             return Ok((taken, body.incarnation()));
         }
@@ -60,7 +60,7 @@ impl EngineHandle {
         name: &StreamName,
         body: &mut RequestBody,
         limit: SizeLimit,
-    ) -> Result<(BufferedBody, Option<StreamId>), Failure> {
+    ) -> Result<(BufferedBody, Option<Incarnation>), Failure> {
         let bound = body.incarnation();
         let is_kept = body.is_kept();
         let (taken, incarnation) = {
@@ -68,7 +68,8 @@ impl EngineHandle {
             if let Poll::Ready(taken) = poll_fn(|cx| Poll::Ready(taken.as_mut().poll(cx))).await {
                 return Ok((taken?, bound));
             }
-            let found = match self.metadata_for_write(name).await.map(|stream| stream.id) {
+            let found = match self.metadata_for_write(name).await.map(|stream| stream.incarnation())
+            {
                 // The next attempt needs the whole body.
                 Err(failure) if is_kept && failure.is_of_placement() => Err(failure),
                 Err(failure) if !matches!(&self.0, Via::Uplink(uplink) if uplink.has_ended()) => {

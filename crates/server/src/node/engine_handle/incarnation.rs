@@ -1,12 +1,13 @@
 //! Ties requests and responses to one incarnation of a stream (`protocol.md` §7.1).
 
 use bytes::Bytes;
-use headwater_core::ids::{StreamId, StreamName};
+use headwater_core::ids::{Incarnation, StreamName};
 use headwater_core::position::ReadTag;
 use headwater_core::refusal::Refusal;
+use headwater_core::stream::condition::check_any_revision;
 use headwater_core::stream::read::StreamMetadata;
 use headwater_core::wire::etag::StateTag;
-use headwater_core::wire::incarnation::{self, Incarnation};
+use headwater_core::wire::incarnation::{self, IncarnationText};
 use headwater_core::wire::path::{self, Resource, Target};
 use headwater_core::wire::{headers as h, query};
 use http::{HeaderMap, HeaderValue, StatusCode, header};
@@ -17,27 +18,27 @@ use crate::http::access::admission::with_access_of;
 use crate::http::{Failure, HandlerResult, Head, Reply, StreamRef, respond};
 
 impl EngineHandle {
-    pub(crate) fn incarnation(&self, stream: StreamId) -> Incarnation {
-        Incarnation { salt: self.salt(), stream }
+    pub(crate) fn incarnation(&self, incarnation: Incarnation) -> IncarnationText {
+        IncarnationText { salt: self.salt(), incarnation }
     }
 
     /// Checks what all requests on a stream can have, and returns the incarnation that the request
-    /// names. The handler checks it again, in one step with its read or write.
+    /// names, which may be an earlier revision. The handler checks it again, in one step with its
+    /// read or write.
     pub(crate) fn check_stream_request(
         &self,
         name: &StreamName,
         head: &Head,
-    ) -> Result<Option<StreamId>, Refusal> {
+    ) -> Result<Option<Incarnation>, Refusal> {
         let query = head.uri.query();
         if query.is_some() {
             query::refuse_presence(query)?;
         }
         let Some(text) = h::requested_incarnation(query, &head.headers)? else { return Ok(None) };
-        let Via::Local(local) = &self.0 else {
-            return Ok(Some(incarnation::parse(&text, self.salt())?));
-        };
+        let named = incarnation::parse(&text, self.salt())?;
+        let Via::Local(local) = &self.0 else { return Ok(Some(named)) };
         match local.engine.peek(name) {
-            Some(it) if !it.is_deleted && self.incarnation(it.id).matches(&text) => Ok(Some(it.id)),
+            Some(it) if !it.is_deleted && named.leads_to(it.incarnation()) => Ok(Some(named)),
             _ => Err(Refusal::StreamReplaced),
         }
     }
@@ -62,13 +63,23 @@ impl EngineHandle {
         stream_ref.check(self.metadata(&stream_ref.name).await?)
     }
 
+    /// Like [`Self::requested_stream`], for a request that may name an earlier revision.
+    pub(crate) async fn requested_or_redacted(
+        &self,
+        stream_ref: &StreamRef,
+    ) -> Result<StreamMetadata, Failure> {
+        let metadata = self.metadata(&stream_ref.name).await?;
+        check_any_revision(stream_ref.incarnation, metadata.incarnation())?;
+        Ok(metadata)
+    }
+
     /// Sets `Stream-Incarnation`.
-    pub(crate) fn set_incarnation(&self, headers: &mut HeaderMap, stream: StreamId) {
+    pub(crate) fn set_incarnation(&self, headers: &mut HeaderMap, stream: Incarnation) {
         respond::insert(headers, h::STREAM_INCARNATION, self.incarnation(stream));
     }
 
     /// A JSON response about an incarnation.
-    pub(crate) fn json_about(&self, stream: StreamId, value: &impl Serialize) -> Reply {
+    pub(crate) fn json_about(&self, stream: Incarnation, value: &impl Serialize) -> Reply {
         let mut reply = respond::json(StatusCode::OK, value);
         self.set_incarnation(reply.headers_mut(), stream);
         reply
@@ -93,6 +104,7 @@ impl EngineHandle {
             return failure;
         };
         let is_trimmed = matches!(failure, Failure::Refused(Refusal::Trimmed { .. }));
+        let is_outdated = matches!(&failure, Failure::Refused(refusal) if refusal.is_of_revision());
         let (stream, state) = match &failure {
             // This can also hide a stream from the credential.
             Failure::Refused(
@@ -100,7 +112,7 @@ impl EngineHandle {
             ) => return failure,
             // The request may still be held or forwarded.
             Failure::Refused(refusal) if refusal.is_of_placement() => return failure,
-            Failure::Refused(Refusal::Trimmed { stream, .. }) => (Some(*stream), None),
+            Failure::Refused(Refusal::Trimmed { incarnation, .. }) => (Some(*incarnation), None),
             Failure::Refused(refusal) => (None, refusal.current_tag()),
             Failure::Problem(problem, _) if matches!(problem.status.as_u16(), 400 | 413..=416) => {
                 (None, None)
@@ -119,7 +131,11 @@ impl EngineHandle {
         } else if let Some(stream) = stream {
             self.set_incarnation(&mut headers, stream);
         } else if let Ok(metadata) = self.metadata(name).await {
-            self.set_incarnation(&mut headers, metadata.id);
+            // A writer that may go on with its earlier revision must not take it for replaced.
+            let named = self.check_stream_request(name, head).ok().flatten();
+            let present = metadata.incarnation();
+            let echoed = named.filter(|named| !is_outdated && named.leads_to(present));
+            self.set_incarnation(&mut headers, echoed.unwrap_or(present));
         }
         Failure::Problem(problem, headers)
     }

@@ -140,7 +140,7 @@ impl EngineHandle {
             return Ok(());
         }
         // A standby always gets here, and has not checked the incarnation yet.
-        self.requested_stream(stream_ref).await.map(|_metadata| ())
+        self.requested_or_redacted(stream_ref).await.map(|_metadata| ())
     }
 
     /// The creation time of a bucket, if it exists. It may not be durable.
@@ -283,7 +283,7 @@ impl EngineHandle {
             Via::Local(local) => {
                 look_up(&local.engine, metadata, move |engine, it| location.find(engine, it)).await
             }
-            Via::Uplink(uplink) => Box::pin(uplink.locate(metadata.id, location)).await,
+            Via::Uplink(uplink) => Box::pin(uplink.locate(metadata.incarnation(), location)).await,
         }
     }
 
@@ -298,7 +298,7 @@ impl EngineHandle {
             Via::Local(local) => local.engine.log.range(metadata, from, to),
             Via::Uplink(uplink) => {
                 let Piece { bytes, ends, .. } =
-                    Box::pin(uplink.read(metadata.id, from, to)).await?;
+                    Box::pin(uplink.read(metadata.incarnation(), from, to)).await?;
                 return Ok(Collected { bytes, ends });
             }
         };

@@ -86,6 +86,8 @@ fn body_of(engine: &Arc<Engine>, replay: Replay, cached: Arc<CachedBody>) -> Bod
     })))
 }
 
+/// Whether the stream still has the messages of `replay`, without a later redaction.
 fn is_retained(engine: &Engine, replay: Replay) -> bool {
-    engine.lookup_by_id(replay.stream).peek().is_some_and(|now| now.retained <= replay.from)
+    let now = engine.lookup_by_id(replay.incarnation.stream).peek();
+    now.is_some_and(|now| now.incarnation() == replay.incarnation && now.retained <= replay.from)
 }

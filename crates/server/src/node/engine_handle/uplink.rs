@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use headwater_core::command::{AppendReceipt, Body, Command, Receipt};
-use headwater_core::ids::{Boundary, Offset, StreamId};
+use headwater_core::ids::{Boundary, Incarnation, Offset};
 use headwater_core::multi_append::MultiAppend;
 use headwater_core::refusal::Refusal;
 use headwater_core::stream::append::Append;
@@ -136,7 +136,7 @@ impl UplinkRequest {
 
     pub(super) async fn locate(
         &self,
-        stream: StreamId,
+        stream: Incarnation,
         location: Location,
     ) -> Result<Option<Boundary>, Failure> {
         self.client.locate(stream, location).await.map_err(|fault| self.query_failure(fault))
@@ -144,7 +144,7 @@ impl UplinkRequest {
 
     pub(super) async fn read(
         &self,
-        stream: StreamId,
+        stream: Incarnation,
         from: Offset,
         to: Offset,
     ) -> Result<Piece, Failure> {

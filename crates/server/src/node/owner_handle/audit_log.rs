@@ -99,11 +99,12 @@ impl OwnerHandle {
     ) -> HandlerResult {
         let required = stream_ref.incarnation.or(conditions.incarnation);
         for _ in 0..ATTEMPTS_MAX {
-            let id = required.unwrap_or(self.handle.metadata_for_write(&stream_ref.name).await?.id);
+            let present = self.handle.metadata_for_write(&stream_ref.name).await?.incarnation();
+            let id = required.unwrap_or(present);
             let conditions = Conditions { incarnation: Some(id), ..conditions.clone() };
             let pending = self.submit(head, &command.clone().only_if(conditions)).await?;
             match pending.wait().await?.receipt()? {
-                Err(Refusal::StreamReplaced) if required.is_none() => {}
+                Err(Refusal::StreamReplaced | Refusal::StreamRedacted) if required.is_none() => {}
                 Err(refusal) => return Err(refusal.into()),
                 Ok(_done) => {
                     let mut reply = respond::status(StatusCode::NO_CONTENT);

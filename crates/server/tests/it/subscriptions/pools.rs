@@ -11,6 +11,7 @@ mod first_messages;
 mod heartbeats;
 mod links;
 mod order;
+mod redactions;
 mod requests;
 mod restarts;
 mod stalls;

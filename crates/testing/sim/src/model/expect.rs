@@ -92,6 +92,7 @@ impl Answer {
                 retained: it.retained.0,
             },
             Receipt::Retained { retained } => Self::Retained(retained.0),
+            Receipt::Redacted(_) => unreachable!("the model has no redactions"),
         }
     }
 }

@@ -483,7 +483,7 @@ impl Entry<'_> {
             (None, Start::Record(_)) => &format!("tail-{}", self.unread()),
             (None, Start::Now) => &stream.tail,
         };
-        let incarnation = engine.incarnation(stream.id);
+        let incarnation = engine.incarnation(stream.incarnation());
         let is_closed = stream.closed && is_up_to_date;
         write!(out, r#"],"next_offset":"{next_offset}","incarnation":"{incarnation}""#)
             .expect(IN_MEMORY);

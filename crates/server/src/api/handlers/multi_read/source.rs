@@ -80,7 +80,8 @@ impl Source {
 
     /// The incarnation, while more of it may follow.
     pub(super) fn followed(&self) -> Option<StreamId> {
-        self.read.incarnation.filter(|_| matches!(self.phase, Phase::Reading | Phase::Stalled(_)))
+        let is_followed = matches!(self.phase, Phase::Reading | Phase::Stalled(_));
+        self.read.incarnation.filter(|_| is_followed).map(|it| it.stream)
     }
 
     /// Whether the read holds only while the stream has no snapshot.
@@ -177,7 +178,7 @@ impl Source {
 
     /// Records that the client has everything of `stream` before `next`, or waits beyond its tail.
     pub(super) fn advance(&mut self, stream: &StreamMetadata, next: Option<Boundary>) {
-        self.read.incarnation = Some(stream.id);
+        self.read.incarnation = Some(stream.incarnation());
         // At the beginning, a snapshot can still make the client begin with that.
         let is_at_beginning = self.read.offset == ReadStart::Offset(OffsetToken::Start)
             && next.is_some_and(|Boundary { offset, .. }| offset == Offset::ZERO);
@@ -201,7 +202,7 @@ impl Source {
     /// Records that the client has got nothing, because storage was slow.
     pub(super) fn stall(&mut self, read: StalledRead) {
         if !self.is_stalled() {
-            self.read.incarnation = Some(read.stream.id);
+            self.read.incarnation = Some(read.stream.incarnation());
             self.phase = Phase::Stalled(Some(Box::new(read)));
         }
     }

@@ -94,7 +94,7 @@ fn first_read(PoolWake { wake, attempt, .. }: &PoolWake) -> Option<(StreamRead, 
     let read = StreamRead {
         name: link.name.clone(),
         offset: ReadStart::Offset(OffsetToken::At(from)),
-        incarnation: Some(link.stream?),
+        incarnation: Some(link.incarnation()?),
         foreign_form: None,
         if_no_snapshot: false,
     };

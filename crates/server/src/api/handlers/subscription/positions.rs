@@ -4,7 +4,10 @@ use std::sync::Arc;
 
 use headwater_core::ids::{Offset, StreamName, SubscriptionName};
 use headwater_core::invalid::{Invalid, code};
+use headwater_core::refusal::Refusal;
+use headwater_core::stream::condition::check_incarnation;
 use headwater_core::subscription::Position;
+use headwater_core::wire::incarnation;
 use headwater_engine::{DurableResult, Unlocated};
 
 use super::or_refuse;
@@ -42,21 +45,41 @@ pub(super) async fn locate_all(
     })
 }
 
-/// Separates the positions whose streams have another incarnation than the one named with them.
+/// Separates the positions whose names belong to another stream than the one named with them. An
+/// earlier revision stays valid, since a redaction moves no offset.
 pub(super) fn without_replaced(
     owner: &OwnerHandle,
     all: impl Iterator<Item = (Position, Option<String>)>,
 ) -> (Vec<Position>, Vec<StreamName>) {
     let (mut positions, mut replaced) = (Vec::new(), Vec::new());
     for (position, named) in all {
-        let present = position.tail.as_ref().map(|tail| owner.handle.incarnation(tail.stream));
-        if named.is_none_or(|named| present.is_some_and(|it| it.matches(&named))) {
+        let present = position.tail.as_ref().map(|tail| tail.stream);
+        let is_present = |named: String| {
+            incarnation::parse(&named, owner.handle.salt())
+                .is_ok_and(|it| Some(it.stream) == present)
+        };
+        if named.is_none_or(is_present) {
             positions.push(position);
         } else {
             replaced.push(position.name);
         }
     }
     (positions, replaced)
+}
+
+/// Refuses a seek that names another revision than one of its streams has.
+pub(super) fn check_revisions(
+    owner: &OwnerHandle,
+    positions: &[Position],
+    incarnations: &[Option<String>],
+) -> Result<(), Refusal> {
+    for (position, named) in positions.iter().zip(incarnations) {
+        if let Some((named, present)) = named.as_ref().zip(owner.engine.peek(&position.name)) {
+            let named = incarnation::parse(named, owner.handle.salt())?;
+            check_incarnation(Some(named), present.incarnation())?;
+        }
+    }
+    Ok(())
 }
 
 /// Fails if one of `acks` would move a cursor, since success would suggest that it has.

@@ -8,7 +8,7 @@ use http::StatusCode;
 
 use super::access::{check_streams, visible_subscription};
 use super::permissions::SubscriberPermissions;
-use super::positions::locate;
+use super::positions::{check_revisions, locate};
 use super::show::with_links;
 use super::{allow_alarms, or_refuse, read_body, settle_pending};
 use crate::api::Call;
@@ -51,12 +51,12 @@ pub(crate) async fn seek(
     let status = visible_subscription(owner, permissions, &name).await?;
     or_refuse(owner, paused.check(status.progress.is_paused).map_err(Into::into)).await?;
     check_streams(permissions, cursors.iter().map(|cursor| &cursor.name))?;
-    let (positions, replaced) =
-        locate(owner, &name, owner.engine.subscriptions.prepare_seek(&cursors), incarnations)
-            .await?;
+    let prepared = owner.engine.subscriptions.prepare_seek(&cursors);
+    let (positions, replaced) = locate(owner, &name, prepared, incarnations.clone()).await?;
     if !replaced.is_empty() {
         return or_refuse(owner, Err(Refusal::StreamReplaced)).await;
     }
+    or_refuse(owner, check_revisions(owner, &positions, &incarnations)).await?;
     check_bucket()?;
     let seek = || owner.engine.subscriptions.seek(&name, positions.clone(), owner.recording(head));
     let mut sought = wait_for_disk(seek).await?.wait().await?;

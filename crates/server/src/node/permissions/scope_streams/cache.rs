@@ -83,7 +83,7 @@ fn entry_bytes(name: &StreamName, granted: &Granted) -> u64 {
 #[cfg(test)]
 mod tests {
     use headwater_core::access::NoScopeList;
-    use headwater_core::ids::{Offset, StreamId};
+    use headwater_core::ids::{Incarnation, Offset, StreamId};
 
     use super::*;
 
@@ -94,7 +94,8 @@ mod tests {
     }
 
     fn version(tail: u64) -> ListVersion {
-        ListVersion { salt: 1, stream: StreamId(1), tail: Offset(tail), is_empty: false }
+        let incarnation = Incarnation::original(StreamId(1));
+        ListVersion { salt: 1, incarnation, tail: Offset(tail), is_empty: false }
     }
 
     #[test]
@@ -106,7 +107,7 @@ mod tests {
         for other in [
             version(2),
             ListVersion { salt: 2, ..version(1) },
-            ListVersion { stream: StreamId(2), ..version(1) },
+            ListVersion { incarnation: Incarnation::original(StreamId(2)), ..version(1) },
             ListVersion { is_empty: true, ..version(1) },
         ] {
             assert_eq!(cache.get(&name(0), other), None, "{other:?}");

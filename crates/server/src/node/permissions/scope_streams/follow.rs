@@ -135,7 +135,7 @@ async fn wait_for_change(engine: &EngineHandle, (name, version): &Known) -> Resu
         }
         return creations.next().await.unwrap_or(Ok(()));
     };
-    let watch = engine.watch(version.stream).await?;
+    let watch = engine.watch(version.incarnation.stream).await?;
     loop {
         let changed = pin!(watch.changed());
         engine.confirm_lease().await?;

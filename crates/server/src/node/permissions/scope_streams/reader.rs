@@ -160,7 +160,7 @@ pub(super) fn existing(found: Found) -> Result<Option<StreamMetadata>, Failure> 
 pub(super) fn version_of(engine: &EngineHandle, metadata: &StreamMetadata) -> ListVersion {
     ListVersion {
         salt: engine.salt(),
-        stream: metadata.id,
+        incarnation: metadata.incarnation(),
         tail: metadata.tail,
         is_empty: metadata.retained == metadata.tail,
     }

@@ -149,7 +149,9 @@ impl Standby {
             let Some(stream) = self.lookup(&request, &name).await else { continue };
             let skipped = self.env().pick(&[0, stream.next.0 / 2, stream.next.0]);
             let from = Offset(skipped * MESSAGE_BYTES);
-            let Ok(found) = request.client.locate(stream.id, Location::Offset(from)).await else {
+            let Ok(found) =
+                request.client.locate(stream.incarnation(), Location::Offset(from)).await
+            else {
                 continue;
             };
             if found.is_none_or(|Boundary { record, .. }| record.0 != skipped) {
@@ -192,7 +194,7 @@ impl Standby {
         from: Offset,
     ) -> Option<Vec<u64>> {
         self.seen().show(&stream.name, (stream.id, stream.tail), self.env().now());
-        let mut piece = request.client.read(stream.id, from, stream.tail).await.ok()?;
+        let mut piece = request.client.read(stream.incarnation(), from, stream.tail).await.ok()?;
         let ends = (1..=stream.tail.since(from) / MESSAGE_BYTES).map(|no| no * MESSAGE_BYTES);
         if !ends.eq(piece.ends.iter().copied().map(u64::from)) || piece.end() != stream.tail {
             self.env().fail(format!("missing: {piece:?} is not all from {from} on"));
