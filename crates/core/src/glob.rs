@@ -60,6 +60,10 @@ impl Glob {
         let segment = |pattern: &str, text: &str| {
             wildcard_match(pattern.bytes(), text.bytes(), b'*', |one, other| one == other)
         };
+        // In a bucket, neither has a slash.
+        if !self.0.bytes().chain(name.bytes()).any(|byte| byte == b'/') {
+            return segment(&self.0, name);
+        }
         wildcard_match(self.0.split('/'), name.split('/'), "**", segment)
     }
 }
@@ -76,6 +80,9 @@ fn wildcard_match<T: PartialEq + Copy>(
     loop {
         let expected = pattern.next();
         if expected == Some(wildcard) {
+            if pattern.clone().next().is_none() {
+                return true;
+            }
             after_wildcard = Some((pattern.clone(), items.clone()));
             continue;
         }

@@ -14,7 +14,7 @@ use headwater_core::values::{Definition, Secret, WakeId};
 use headwater_core::webhook_policy::{Allowed, WebhookPolicy};
 use headwater_core::webhook_url::WebhookUrl;
 use headwater_core::wire::changes::{After, ChangeToken, ChangesQuery};
-use headwater_core::wire::lease;
+use headwater_core::wire::lease::{self, PoolLeases};
 use headwater_core::wire::path::{self, Target};
 use headwater_core::wire::subscription::{CLAIM_LIMIT_MAX, STREAMS_MAX, SubscriptionBody};
 
@@ -48,7 +48,8 @@ pub(crate) fn run(data: &[u8]) {
             let parse = |text: &str| lease::parse(text, bucket, code::INVALID_HEADER).ok();
             if let Some(name) = parse(line) {
                 assert_eq!(name.pool.bucket().as_str(), bucket);
-                assert_eq!(parse(&lease::encode(&name)), Some(name));
+                let text = PoolLeases::of(&name.pool).encode(name.generation, name.id);
+                assert_eq!(parse(&text), Some(name));
             }
         }
         if let Ok(Target::Subscription { name, .. }) = path::parse(line) {

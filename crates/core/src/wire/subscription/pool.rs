@@ -9,7 +9,7 @@ use crate::ids::SubscriptionName;
 use crate::invalid::Invalid;
 use crate::refusal::Refusal;
 use crate::subscription::{Ack, AlarmChange, Fence, PoolClaim, TurnFailure};
-use crate::wire::lease;
+use crate::wire::lease::PoolLeases;
 
 /// The most wakes in the response to one claim.
 pub const CLAIM_LIMIT_MAX: usize = 500;
@@ -52,8 +52,9 @@ impl SubscriptionBody<'_> {
 
     /// The body of an ack on `pool`.
     pub fn pool_acks(&self, pool: &SubscriptionName) -> Result<WakeBodies, Refusal> {
+        let leases = PoolLeases::of(pool);
         let bodies = self.wakes(|wake| {
-            let ack = wake.ack_of(wake.pool_fence(pool)?)?;
+            let ack = wake.ack_of(wake.pool_fence(&leases)?)?;
             Ok((Ack { failure: wake.failure(ack.done)?, ..ack }, wake.incarnations("acks")?))
         })?;
         let claim = self.optional("claim", "an object", |value| self.nested(value))?;
@@ -65,8 +66,10 @@ impl SubscriptionBody<'_> {
 
     /// The body of a release on `pool`.
     pub fn pool_releases(&self, pool: &SubscriptionName) -> Result<WakeBodies, Refusal> {
+        let leases = PoolLeases::of(pool);
         self.wakes(|wake| {
-            let (fence, offsets) = (wake.pool_fence(pool)?, wake.offsets(wake.acks_of_release()?)?);
+            let fence = wake.pool_fence(&leases)?;
+            let offsets = wake.offsets(wake.acks_of_release()?)?;
             Ok((Ack { fence, offsets, done: true, failure: wake.failure(false)? }, Vec::new()))
         })
     }
@@ -125,11 +128,8 @@ impl SubscriptionBody<'_> {
     }
 
     /// The wake that `lease` names, or else `wake_id` and `generation`.
-    fn pool_fence(&self, pool: &SubscriptionName) -> Result<Fence, Invalid> {
-        let Some(text) = self.optional("lease", "a string", Value::as_str)? else {
-            return self.fence();
-        };
-        let lease = lease::parse_of(text, pool)?;
-        Ok(Fence { wake_id: lease.id.to_string(), generation: lease.generation })
+    fn pool_fence(&self, leases: &PoolLeases<'_>) -> Result<Fence, Invalid> {
+        let text = self.optional("lease", "a string", Value::as_str)?;
+        text.map_or_else(|| self.fence(), |text| leases.fence(text))
     }
 }

@@ -2,6 +2,8 @@
 //! callbacks, acks and releases. Each subscription signs with its own secret, so its tokens end
 //! with it. `parent` refers to the credential of a claim.
 
+use std::fmt::Write as _;
+
 use headwater_core::ids::NodeTime;
 use headwater_core::refusal::SubscriptionRefusal;
 use headwater_core::values::{Secret, Subscription};
@@ -12,6 +14,9 @@ const VALID_MS: u64 = 3_600_000;
 
 const PREFIX: &str = "hww_";
 
+/// The most bytes of a token besides its parent.
+const OWN_BYTES_MAX: usize = 111;
+
 /// What a valid token says.
 pub(crate) struct Claims<'a> {
     pub(crate) generation: u64,
@@ -20,9 +25,13 @@ pub(crate) struct Claims<'a> {
 }
 
 pub(crate) fn issue(wake: &Wake, parent: Option<&str>, now: NodeTime) -> String {
-    let mut claims = format!("{}_{}", wake.fence.generation, now.0.saturating_add(VALID_MS));
-    claims.extend(parent.into_iter().flat_map(|parent| ["_", parent]));
-    format!("{PREFIX}{claims}_{}", signature(&wake.definition.secret, &claims))
+    let mut token = String::with_capacity(OWN_BYTES_MAX + parent.map_or(0, str::len));
+    write!(token, "{PREFIX}{}_{}", wake.fence.generation, now.0.saturating_add(VALID_MS))
+        .expect("a string takes any text");
+    token.extend(parent.into_iter().flat_map(|parent| ["_", parent]));
+    let signature = signature(&wake.definition.secret, &token[PREFIX.len()..]);
+    token.extend(["_", signature.to_hex().as_str()]);
+    token
 }
 
 /// Whether `text` has the form of a token, and so is no other credential.

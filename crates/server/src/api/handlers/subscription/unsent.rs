@@ -6,7 +6,7 @@ use futures_util::FutureExt as _;
 use headwater_contract as contract;
 use headwater_core::ids::SubscriptionName;
 use headwater_core::subscription::Ack;
-use headwater_core::wire::lease;
+use headwater_core::wire::lease::PoolLeases;
 use headwater_engine::{PoolWake, Wake};
 
 use super::access::check_streams;
@@ -39,12 +39,13 @@ impl Unsent<'_> {
         if client_left(head).now_or_never().is_some() {
             return None;
         }
+        let leases = PoolLeases::of(self.pool);
         let sent = self.wakes.drain(..).map(|PoolWake { wake, lease, attempt, alarm }| {
             let wake = lease_json(self.owner, head, &wake);
             contract::PoolWake {
                 wake,
                 attempt,
-                lease: lease::encode(&lease),
+                lease: leases.encode(lease.generation, lease.id),
                 alarm_at_ms: alarm.map(|alarm| alarm.at.0),
                 alarm_due: alarm.is_some_and(|alarm| alarm.is_due),
             }
