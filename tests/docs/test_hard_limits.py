@@ -96,6 +96,12 @@ KEYS = "[idempotency keys of a stream](#a-key-for-each-message) in 7 days"
 CONSTANTS = {
     "streams in a chain of forks": ("values.rs", "FORK_DEPTH_MAX", "FORK_TOO_DEEP"),
     "leases of a pool": ("subscription/pool.rs", "LEASES_MAX", "LEASE_LIMIT"),
+    "redacted ranges of a stream": ("stream/redact.rs", "RANGES_MAX", "REDACTION_BLOCKED"),
+    "streams that one redaction changes, with all forks": (
+        "stream/redact/family.rs",
+        "STREAMS_MAX",
+        "REDACTION_BLOCKED",
+    ),
 }
 
 
