@@ -9,6 +9,7 @@ use http_body::Body;
 use hyper_util::client::legacy::{self, ResponseFuture};
 use hyper_util::rt::{TokioExecutor, TokioTimer};
 
+use crate::addresses::Peer;
 use crate::connector::Connector;
 
 /// The limits of a client's connections.
@@ -62,6 +63,12 @@ where
     #[must_use]
     pub fn with_new_connections(&self) -> Self {
         Self::new(self.connector.clone(), self.limits)
+    }
+
+    /// Makes new connections try other addresses before that of a request which has `waited` in
+    /// vain for its response.
+    pub fn avoid(&self, peer: &Peer, waited: Duration) {
+        self.connector.addresses.avoid(peer, waited);
     }
 
     /// A client with the same settings that connects directly to all hosts. It is for metadata

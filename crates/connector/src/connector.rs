@@ -22,6 +22,7 @@ use tokio::time::timeout;
 use tokio_rustls::rustls::ClientConfig;
 use tower_service::Service;
 
+use crate::addresses::Addresses;
 use crate::cause::Cause;
 use crate::platform;
 use crate::proxies::Proxies;
@@ -36,7 +37,8 @@ type Hop = MaybeHttpsStream<Socket>;
 /// Opens the connections of a [`Client`](crate::Client).
 #[derive(Clone)]
 pub struct Connector {
-    tcp: HttpConnector,
+    tcp: HttpConnector<Addresses>,
+    pub(crate) addresses: Addresses,
     tls: Arc<dyn Fn() -> io::Result<Arc<ClientConfig>> + Send + Sync>,
     proxies: Arc<Proxies>,
     connect_timeout: Duration,
@@ -49,11 +51,12 @@ impl Connector {
         connect_timeout: Duration,
         tls: impl Fn() -> io::Result<Arc<ClientConfig>> + Send + Sync + 'static,
     ) -> Self {
-        let mut tcp = HttpConnector::new();
+        let addresses = Addresses::default();
+        let mut tcp = HttpConnector::new_with_resolver(addresses.clone());
         tcp.enforce_http(false);
         tcp.set_nodelay(true);
         tcp.set_connect_timeout(Some(connect_timeout));
-        Self { tcp, tls: Arc::new(tls), proxies: Arc::new(proxies), connect_timeout }
+        Self { tcp, addresses, tls: Arc::new(tls), proxies: Arc::new(proxies), connect_timeout }
     }
 
     /// Ends connections whose peer acknowledges nothing for `timeout`.

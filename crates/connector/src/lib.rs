@@ -3,6 +3,7 @@
 //! The server, its client for object stores and the Rust package share this crate. It is internal:
 //! each version may change it.
 
+mod addresses;
 mod cause;
 mod client;
 mod connector;
@@ -11,6 +12,7 @@ mod platform;
 mod proxies;
 mod tcp;
 
+pub use addresses::Peer;
 pub use cause::{Cause, CertificateFault, causes, root_cause};
 pub use client::{Client, ConnectionLimits};
 pub use connector::Connector;

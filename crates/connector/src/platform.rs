@@ -7,12 +7,14 @@ use std::time::Duration;
 use hyper_util::client::legacy::connect::HttpConnector;
 use tokio::net::TcpStream;
 
+use crate::addresses::Addresses;
+
 /// As in `headwater-format`, on which this crate does not depend.
 static IS_PORTABLE_FORCED: AtomicBool = AtomicBool::new(false);
 
 /// Makes connections fail if data is not acknowledged for `timeout`.
 #[cfg(target_os = "linux")]
-pub(crate) fn set_user_timeout(connector: &mut HttpConnector, timeout: Duration) {
+pub(crate) fn set_user_timeout(connector: &mut HttpConnector<Addresses>, timeout: Duration) {
     if !is_portable_forced() {
         connector.set_tcp_user_timeout(Some(timeout));
     }
@@ -38,7 +40,7 @@ fn is_portable_forced() -> bool {
 }
 
 #[cfg(not(target_os = "linux"))]
-pub(crate) fn set_user_timeout(_connector: &mut HttpConnector, _timeout: Duration) {}
+pub(crate) fn set_user_timeout(_connector: &mut HttpConnector<Addresses>, _timeout: Duration) {}
 
 #[cfg(not(target_os = "linux"))]
 pub(crate) fn limit_unsent_bytes(_socket: &TcpStream, _bytes: u32) {}

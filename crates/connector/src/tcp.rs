@@ -9,6 +9,7 @@ use hyper_util::rt::TokioIo;
 use tokio::net::TcpStream;
 use tower_service::Service;
 
+use crate::addresses::Addresses;
 use crate::early_response::KeepsResponse;
 use crate::platform;
 
@@ -21,14 +22,14 @@ pub(crate) type Socket = TokioIo<KeepsResponse<TcpStream>>;
 /// Opens [`Socket`]s.
 #[derive(Debug, Clone)]
 pub(crate) struct Sockets {
-    pub(crate) tcp: HttpConnector,
+    pub(crate) tcp: HttpConnector<Addresses>,
     /// Whether the peer is a proxy that needs the whole URL in request lines.
     pub(crate) is_forwarded: bool,
 }
 
 impl Service<Uri> for Sockets {
     type Response = Socket;
-    type Error = <HttpConnector as Service<Uri>>::Error;
+    type Error = <HttpConnector<Addresses> as Service<Uri>>::Error;
     type Future = Pin<Box<dyn Future<Output = Result<Socket, Self::Error>> + Send>>;
 
     fn poll_ready(&mut self, context: &mut Context<'_>) -> Poll<Result<(), Self::Error>> {

@@ -51,16 +51,23 @@ class Route:
 class Silent:
     """Accepts connections, and sends nothing."""
 
+    def __init__(self, host="127.0.0.1"):
+        self._host = host
+
     def __enter__(self):
-        self._listener = socket.create_server(("127.0.0.1", 0))
+        self._listener = socket.create_server((self._host, 0))
         self._listener.settimeout(GUARD_SECONDS)
         self._connections = []
-        self.url = f"http://127.0.0.1:{self._listener.getsockname()[1]}"
+        self.address = self._listener.getsockname()
+        self.url = f"http://{self._host}:{self.address[1]}"
         return self
 
     def __exit__(self, *_):
         for each in [self._listener, *self._connections]:
             each.close()
+
+    def stop_listening(self):
+        self._listener.close()
 
     def next_request(self):
         """Waits for a request on a new connection, and returns that. Sets `received`."""

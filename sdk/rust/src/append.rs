@@ -27,6 +27,7 @@ use crate::message::{self, Message};
 use crate::producer::{Producer, Slot};
 use crate::request::Request;
 use crate::retry::{Attempt, Patience};
+use crate::short_wait::Retried;
 use crate::stream::AsyncStream;
 
 /// Larger appends are sent alone.
@@ -225,6 +226,7 @@ struct Outgoing {
     first_attempt: Option<Instant>,
     /// The caller's token, if the token function has been called for it already.
     token: Option<Arc<str>>,
+    retried: Retried,
 }
 
 impl Outgoing {

@@ -15,6 +15,7 @@ use crate::page::{Batch, Gap, ReadOptions};
 use crate::request::Request;
 use crate::response::{broken_off, has_type, header, incarnation, next_offset};
 use crate::retry::{Attempt, Patience};
+use crate::short_wait::Retried;
 use crate::snapshot_info::SnapshotInfo;
 use crate::stream::AsyncStream;
 use crate::transport::Body;
@@ -110,8 +111,9 @@ impl AsyncStream {
         patience: Patience,
     ) -> Result<AsyncBootstrap> {
         let mut retry = self.session.retry(patience);
+        let retried = Retried::from_now(patience);
         loop {
-            match self.open_bootstrap(on_cut).await {
+            match self.open_bootstrap(on_cut, retried).await {
                 Ok(bootstrap) => return Ok(bootstrap),
                 Err(failure) => retry.wait(failure).await?,
             }
@@ -122,8 +124,12 @@ impl AsyncStream {
         self.resource(Method::GET, "bootstrap").header("accept", FRAMES)
     }
 
-    pub(crate) async fn open_bootstrap(&self, on_cut: OnCut) -> Attempt<AsyncBootstrap> {
-        let response = self.bootstrap_request().open().await?;
+    pub(crate) async fn open_bootstrap(
+        &self,
+        on_cut: OnCut,
+        retried: Retried,
+    ) -> Attempt<AsyncBootstrap> {
+        let response = self.bootstrap_request().open(retried).await?;
         self.read_bootstrap(response, on_cut).await
     }
 

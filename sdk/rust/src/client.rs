@@ -102,9 +102,10 @@ impl AsyncHeadwater {
     /// How long a response or a token function may be silent. Default: 40 seconds.
     ///
     /// Each 32 KiB of a request adds a second, since the progress of an upload is not visible.
+    /// Unless you set it, an append or a read is first retried after 7 seconds without a response.
     #[must_use]
     pub fn with_timeout(self, timeout: Duration) -> Self {
-        self.with(|settings| settings.timeout = timeout)
+        self.with(|settings| (settings.timeout, settings.has_own_timeout) = (timeout, true))
     }
 
     /// Adds a header to each request. A malformed one makes them fail.
@@ -130,7 +131,8 @@ impl AsyncHeadwater {
     /// a follower checks its access before it yields a batch of a shared connection.
     ///
     /// Build `client` without redirects, and without a total timeout below a minute. The package
-    /// follows redirects itself, with your client only within the origin of its URL.
+    /// follows redirects itself, with your client only within the origin of its URL. Have it
+    /// close idle connections after 5 seconds, so that a retry can leave a lost machine.
     #[must_use]
     pub fn with_http_client(self, client: impl HttpClient) -> Self {
         self.with(|settings| {

@@ -13,6 +13,7 @@ pub use crate::redirect::Destination;
 use crate::redirect::Trust;
 use crate::retry::Kind;
 pub use crate::retry::{Backoff, Patience, Schedule};
+pub use crate::short_wait::SHORT_WAIT;
 use crate::transport::Transport;
 pub use crate::transport::{IdleConnections, is_dead};
 

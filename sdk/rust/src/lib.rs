@@ -63,6 +63,7 @@ mod runtime;
 mod scope_queue;
 mod scopes;
 mod session;
+mod short_wait;
 mod snapshot_info;
 mod sse;
 mod state;

@@ -12,6 +12,7 @@ use crate::page::Batch;
 use crate::response::silence;
 use crate::retry::Attempt;
 use crate::session::Session;
+use crate::short_wait::Retried;
 
 /// A proxy that has consumed the body of a request leaves the server waiting for it.
 pub(crate) const BODY_DEADLINE: Duration = Duration::from_secs(5);
@@ -58,7 +59,7 @@ impl ReadMany {
         let request = self.session.request(Method::POST, &self.route);
         let request = request.json_body(&json!({ "streams": streams }));
         let token = request.authorize().await?;
-        let response = timeout(deadline, request.open_with(token)).await;
+        let response = timeout(deadline, request.open_with(token, Retried::No)).await;
         let body = response.map_err(|_elapsed| silence())??.into_body();
         let entries = Entry::parse_all(&body.collect().await?, self.has_times)?;
         Ok(entries.into_iter().filter_map(|entry| Some((entry.stream, entry.batch?))).collect())

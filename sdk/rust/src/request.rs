@@ -25,6 +25,7 @@ use crate::redirect::{self, Destination, Redirect};
 use crate::response::{self, incarnation, is_replaced};
 use crate::retry::{Attempt, Failure, Kind, Patience};
 use crate::session::{Session, Settings};
+use crate::short_wait::{Retried, SHORT_WAIT};
 use crate::transport::{Body, of_io, with_time_to_send};
 
 const LINK_PREFIX: &str = "hwl_";
@@ -172,8 +173,11 @@ impl Request {
         parse: impl Fn(Response<Vec<u8>>) -> Result<T>,
     ) -> Result<T> {
         let mut retry = self.session.retry(self.patience);
+        let reads_stream = self.stream.is_some() && self.is_read() && !self.is_long_poll;
+        let retried = if reads_stream { Retried::from_now(self.patience) } else { Retried::No };
         loop {
-            let failure = match self.attempt().await.and_then(|response| Ok(parse(response)?)) {
+            let attempt = self.attempt_as(retried).await;
+            let failure = match attempt.and_then(|response| Ok(parse(response)?)) {
                 Ok(value) => return Ok(value),
                 Err(failure) => failure,
             };
@@ -184,20 +188,24 @@ impl Request {
     /// One attempt, up to the end of the response. A long-poll begins again if the client forgets
     /// its token.
     pub(crate) async fn attempt(&self) -> Attempt<Response<Vec<u8>>> {
+        self.attempt_as(Retried::No).await
+    }
+
+    async fn attempt_as(&self, retried: Retried) -> Attempt<Response<Vec<u8>>> {
         let mut forgotten = self.session.settings.token_forgotten.subscribe();
         let (head, body) = loop {
             tokio::select! {
                 biased;
                 Ok(()) = forgotten.changed(), if self.is_long_poll => {}
-                response = self.open() => break response?.into_parts(),
+                response = self.open(retried) => break response?.into_parts(),
             }
         };
         Ok(Response::from_parts(head, body.collect().await?))
     }
 
     /// One attempt, up to the head of the response.
-    pub(crate) async fn open(&self) -> Attempt<Response<Body>> {
-        self.open_with(self.authorize().await?).await
+    pub(crate) async fn open(&self, retried: Retried) -> Attempt<Response<Body>> {
+        self.open_with(self.authorize().await?, retried).await
     }
 
     pub(crate) async fn authorize(&self) -> Attempt<Arc<str>> {
@@ -221,25 +229,27 @@ impl Request {
     pub(crate) fn open_with(
         &self,
         token: Arc<str>,
+        retried: Retried,
     ) -> impl Future<Output = Attempt<Response<Body>>> {
         Box::pin(async move {
             let settings = &self.session.settings;
             let sent_at = Instant::now();
-            let result = self.exchange(&token).await;
+            let result = self.exchange(&token, retried).await;
             let is_forbidden =
                 matches!(&result, Err(failure) if failure.error.status() == Some(403));
             if is_forbidden
                 && self.token.is_none()
                 && settings.credentials.has_other_than(&token, sent_at, settings.timeout).await
             {
-                return self.exchange(&self.authorize().await?).await;
+                return self.exchange(&self.authorize().await?, retried).await;
             }
             result
         })
     }
 
-    async fn exchange(&self, token: &Arc<str>) -> Attempt<Response<Body>> {
-        let (last, sent) = self.follow_redirects(token, |request| self.transmit(request)).await;
+    async fn exchange(&self, token: &Arc<str>, retried: Retried) -> Attempt<Response<Body>> {
+        let (last, sent) =
+            self.follow_redirects(token, |request| self.transmit(request, retried)).await;
         let accepted = match sent {
             Ok(response) => last.accept(response, token).await,
             Err(error) => Err(error.into()),
@@ -283,9 +293,18 @@ impl Request {
         drop(body.collect_up_to(redirect::MAX_BODY_BYTES).await);
     }
 
-    async fn transmit(&self, request: http::Request<Bytes>) -> Result<Response<Body>> {
-        let Settings { transport, timeout, .. } = &self.session.settings;
-        let head_limit = with_time_to_send(*timeout, self.body.len());
+    async fn transmit(
+        &self,
+        request: http::Request<Bytes>,
+        retried: Retried,
+    ) -> Result<Response<Body>> {
+        let Settings { transport, timeout, has_own_timeout, .. } = &self.session.settings;
+        let [short, whole] =
+            [SHORT_WAIT, *timeout].map(|it| with_time_to_send(it, self.body.len()));
+        let retried = if *has_own_timeout { Retried::No } else { retried };
+        let wait = self.session.short_wait.begin(short, retried);
+        let head_limit =
+            if wait.as_ref().is_some_and(|wait| wait.is_short) { short } else { whole };
         let response = pin!(transport.send(request, head_limit, *timeout).map_err(of_io));
         self.session.first_contact.watch(response, self.is_long_poll).await
     }

@@ -19,6 +19,7 @@ use crate::redirect::Trust;
 use crate::request_limit::RequestLimit;
 use crate::retry::{Patience, Retry};
 use crate::scope_queue::ScopeQueues;
+use crate::short_wait::ShortWait;
 use crate::transport::Transport;
 
 const DEFAULT_RETRY_FOR: Duration = Duration::from_mins(1);
@@ -38,6 +39,8 @@ pub(crate) struct Settings {
     pub(crate) token_forgotten: watch::Sender<()>,
     pub(crate) headers: Vec<(String, String)>,
     pub(crate) timeout: Duration,
+    /// Whether the application has chosen the timeout, which turns the [`ShortWait`] off.
+    pub(crate) has_own_timeout: bool,
     pub(crate) retry_for: Duration,
     /// How long `follow` and `changes` are retried.
     pub(crate) live_patience: Patience,
@@ -91,6 +94,7 @@ pub(crate) struct SessionState {
     /// Whether the URL has led to a server, so that a 404 without a code is an outage.
     pub(crate) has_answered: AtomicBool,
     pub(crate) first_contact: FirstContact,
+    pub(crate) short_wait: ShortWait,
     pub(crate) pauses: Pauses,
     pub(crate) scope_queues: ScopeQueues,
     pub(crate) request_limit: RequestLimit,
@@ -127,6 +131,7 @@ impl Session {
             token_forgotten: watch::Sender::default(),
             headers: Vec::new(),
             timeout: DEFAULT_TIMEOUT,
+            has_own_timeout: false,
             retry_for: DEFAULT_RETRY_FOR,
             live_patience: Patience::Unlimited,
             multiplex: None,
@@ -139,6 +144,7 @@ impl Session {
             first_contact: FirstContact::new(&settings.url),
             settings,
             has_answered: AtomicBool::new(false),
+            short_wait: ShortWait::default(),
             pauses: Pauses::default(),
             scope_queues: ScopeQueues::default(),
             request_limit: RequestLimit::default(),

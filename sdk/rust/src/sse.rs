@@ -11,6 +11,7 @@ use crate::error::{HeadwaterError, Result};
 use crate::request::Request;
 use crate::response::{broken_off, has_type};
 use crate::retry::Attempt;
+use crate::short_wait::Retried;
 use crate::transport::Body;
 
 const FIRST_EVENT_TIMEOUT: Duration = Duration::from_secs(5);
@@ -38,7 +39,7 @@ pub(crate) async fn open(
     let token_forgotten = request.session.settings.token_forgotten.subscribe();
     let token = request.authorize().await?;
     let first = async {
-        let (head, body) = request.open_with(token).await?.into_parts();
+        let (head, body) = request.open_with(token, Retried::No).await?.into_parts();
         if !has_type(&head.headers, "text/event-stream") {
             return Err(HeadwaterError::bad_connection("the response has no events").into());
         }

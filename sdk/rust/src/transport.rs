@@ -16,7 +16,7 @@ use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use futures_util::stream::BoxStream;
 use futures_util::{StreamExt as _, TryStreamExt as _};
-use headwater_connector::{Connector, Proxies};
+use headwater_connector::{Connector, Peer, Proxies};
 use http::header::CONTENT_LENGTH;
 use http::{Request, Response};
 use http_body_util::{Either, Full};
@@ -72,10 +72,11 @@ impl Transport {
     /// Waits `head_limit` for the response to begin, and then `limit` for each part of its body.
     pub(crate) async fn send(
         &self,
-        request: Request<Bytes>,
+        mut request: Request<Bytes>,
         head_limit: Duration,
         limit: Duration,
     ) -> io::Result<Response<Body>> {
+        let peer = matches!(self, Self::Hyper(_)).then(|| Peer::of(&mut request));
         let response = async {
             match self {
                 Self::Hyper(connections) => {
@@ -87,8 +88,13 @@ impl Transport {
                 }
             }
         };
-        let response = timeout(head_limit, response).await.map_err(|_elapsed| self.silence())??;
-        Ok(Body::of(response, limit, self))
+        let Ok(response) = timeout(head_limit, response).await else {
+            if let (Self::Hyper(connections), Some(peer)) = (self, &peer) {
+                connections.avoid(peer, head_limit);
+            }
+            return Err(self.silence());
+        };
+        Ok(Body::of(response?, limit, self))
     }
 
     /// Sends `input` as the body, and fails after `limit` without progress. Reading `input` blocks,

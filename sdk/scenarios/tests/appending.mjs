@@ -1,9 +1,8 @@
 import assert from "node:assert/strict"
-import { base64, range, STALLED_REQUESTS, TEXT, until } from "./context.mjs"
+import { base64, PATIENT, range, STALLED_REQUESTS, TEXT, until } from "./context.mjs"
 import { afterServer, cutAfter, delayed, drop, hang, heldUntil, pass, refuse } from "./proxy.mjs"
 
 const SHARED = /^POST \/-\/append/
-const PATIENT = { timeout_ms: 3_600_000 }
 
 /** The fewest concurrent appends of a scenario. */
 const APPENDS_MIN = 10

@@ -12,6 +12,9 @@ export const ROOT_KEY = randomUUID()
 export const TEXT = { content_type: "text/plain" }
 export const BINARY = { content_type: "application/octet-stream" }
 
+/** The options of a client that never gives up on a request which the proxy holds. */
+export const PATIENT = { timeout_ms: 3_600_000 }
+
 /** With so many open append requests, a client collects further appends for 250 ms or more. */
 export const STALLED_REQUESTS = 24
 
@@ -94,7 +97,7 @@ export async function newContext(t, driver, server) {
   /**
    * Opens append requests one by one, which the proxy holds until the scenario ends and does not
    * list. By default, two more can follow before appends share, however slowly they start.
-   * Each is for a stream of its own, which need not exist, beside `path`.
+   * Each is for a stream of its own, which need not exist, beside `path`. The client is `PATIENT`.
    * Returns when each was called, and when it arrived.
    */
   async function stall(call, path, count = STALLED_REQUESTS - 2) {

@@ -1,5 +1,5 @@
 import assert from "node:assert/strict"
-import { range, received, receives, STALLED_REQUESTS, until } from "./context.mjs"
+import { PATIENT, range, received, receives, STALLED_REQUESTS, until } from "./context.mjs"
 import { drop, hang, listen, optionsFor, refuse } from "./proxy.mjs"
 
 const send = (status, text) => (exchange) => exchange.response.writeHead(status).end(text)
@@ -102,7 +102,7 @@ export default {
 
   async "appends that share a request are repeated with the next user's token"(context) {
     const { proxy, stored } = context
-    const { ada, bob, session, call } = await signedIn(context)
+    const { ada, bob, session, call } = await signedIn(context, PATIENT)
     await call("read", { path: ada.path })
     session.user = bob
     // The first appends go alone, and must not be the ones that find the new token.

@@ -1,14 +1,14 @@
 // Concurrent appends to one stream. A client joins them, and each call keeps its own result.
 
 import assert from "node:assert/strict"
-import { range, until } from "./context.mjs"
+import { PATIENT, range, until } from "./context.mjs"
 import { afterServer, drop, heldUntil, pass, refuse } from "./proxy.mjs"
 
 const CALLS = 30
 
 /** A client that collects its next appends, because many earlier requests are open. */
 async function collecting({ client, stall, stream }) {
-  const call = await client({ timeout_ms: 3_600_000 })
+  const call = await client(PATIENT)
   await stall(call, await stream())
   const path = await stream()
   const append = (message, more) => call("append", { path, messages: [message], ...more })

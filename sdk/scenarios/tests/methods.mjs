@@ -1,7 +1,7 @@
 import assert from "node:assert/strict"
 import { generateKeyPairSync, sign } from "node:crypto"
 import { text } from "node:stream/consumers"
-import { range, received, receives, STALLED_REQUESTS, sleep, until } from "./context.mjs"
+import { PATIENT, range, received, receives, STALLED_REQUESTS, sleep, until } from "./context.mjs"
 import { afterServer, drop, listen, refuse } from "./proxy.mjs"
 
 /** A pull-wake subscription for the streams `job-*`. */
@@ -242,7 +242,7 @@ export default {
 
   async "each append of a shared request gets the name of its own stream"(context) {
     const { client, bucket, proxy, stream, stall } = context
-    const call = await client()
+    const call = await client(PATIENT)
     await stall(call, await stream(), STALLED_REQUESTS)
     const names = range(4).map((n) => `${bucket}/missing-${n}`)
     const fails = (name) =>

@@ -2,7 +2,7 @@
 
 import assert from "node:assert/strict"
 import { buffer } from "node:stream/consumers"
-import { base64, ROOT_KEY, range, TEXT, until } from "./context.mjs"
+import { base64, PATIENT, ROOT_KEY, range, TEXT, until } from "./context.mjs"
 import { afterServer, drop, hang, heldUntil, pass, refuse } from "./proxy.mjs"
 
 const POST = /^POST/
@@ -167,7 +167,7 @@ const scenarios = {
 
   async "each user's calls keep their order and rights, and wait for no other user"(context) {
     const { bucket, client, proxy, stream, stored, key } = context
-    const [call, path] = [await client(TOKEN_FUNCTION), await stream()]
+    const [call, path] = [await client({ ...TOKEN_FUNCTION, ...PATIENT }), await stream()]
     const [editor, viewer] = [await key(`${bucket}:append`), await key(`${bucket}:read`)]
     let hasEnded = false
     const unused = proxy.inject(POST, (exchange) => heldUntil(() => hasEnded)(exchange))
@@ -185,7 +185,7 @@ const scenarios = {
 
   async "a waiting append holds up no writer, state update or other stream"(context) {
     const { client, proxy, streams, stored } = context
-    const [call, [path, other]] = [await client({ timeout_ms: 3_600_000 }), await streams(2)]
+    const [call, [path, other]] = [await client(PATIENT), await streams(2)]
     const unused = proxy.inject(POST, hang)
     call("append", { path, messages: ["lost"] })
     await until(() => unused.length === 0)

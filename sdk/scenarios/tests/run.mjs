@@ -19,6 +19,7 @@ import positions from "./positions.mjs"
 import records from "./records.mjs"
 import retries from "./retries.mjs"
 import scopes from "./scopes.mjs"
+import silence from "./silence.mjs"
 import states from "./states.mjs"
 import transactions from "./transactions.mjs"
 import turns from "./turns.mjs"
@@ -28,6 +29,7 @@ import writers from "./writers.mjs"
 // The topics with the longest waits start first.
 const TABLE = {
   answers,
+  silence,
   methods,
   retries,
   following,

@@ -31,13 +31,13 @@ export function leasedSession({ root }: Session, lease: string | undefined): Ses
     // Unlike the other methods, these run on the view, and so call its `attempt`.
     send,
     open,
-    async attempt(path, request, consume) {
+    async attempt(path, request, consume, retriedUntil) {
       if (STREAM_WRITE.test(routeOf(request.method ?? "GET", path))) {
         // In place, because a copy would call the getters of the request too early.
         request.headers = { ...request.headers, "stream-lease": lease }
       }
       try {
-        return await root.attempt(path, request, consume)
+        return await root.attempt(path, request, consume, retriedUntil)
       } catch (error) {
         if (hasCode(error, "FENCED")) heldLeases.get(lease)?.lose(error)
         throw error

@@ -5,9 +5,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
-use headwater_client::internal::{Hop, Sent};
+use headwater_client::internal::{Hop, SHORT_WAIT, Sent};
 
-/// A first attempt waits for the timeout divided by this.
+/// A first attempt waits for the timeout divided by this, or for [`SHORT_WAIT`] if that is less.
 const TIMEOUT_DIVISOR: u32 = 3;
 /// A first attempt waits at least this many times as long as the previous response took.
 const SLOWDOWN_MAX: u32 = 2;
@@ -36,9 +36,9 @@ impl Waits {
     pub(super) fn send(&self, hop: Hop, body: Option<&[u8]>) -> Sent {
         let latency = || self.latency.lock().unwrap_or_else(PoisonError::into_inner);
         let usual = latency().filter(|_| self.is_first_attempt.load(Ordering::Relaxed));
-        let limit = usual.map_or(self.timeout, |usual| {
-            (usual * SLOWDOWN_MAX).clamp(self.timeout / TIMEOUT_DIVISOR, self.timeout)
-        });
+        let shortest = SHORT_WAIT.min(self.timeout / TIMEOUT_DIVISOR);
+        let limit = usual
+            .map_or(self.timeout, |usual| (usual * SLOWDOWN_MAX).clamp(shortest, self.timeout));
         let begun = Instant::now();
         hop.send(body, limit).inspect(|_| *latency() = Some(begun.elapsed()))
     }

@@ -6,7 +6,7 @@ use std::process::Stdio;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::thread;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use headwater_plain_http::Received;
 
@@ -181,6 +181,19 @@ fn lines_outlast_a_dead_connection_and_are_stored_once() {
             });
         }
     });
+}
+
+#[test]
+fn lines_leave_a_silent_node_within_seconds_whatever_the_timeout() {
+    let directory = Directory::new();
+    let server = Server::start(&directory, DEMO);
+    server.run(&["create", "demo/a", "--content-type=text/plain"]).ok();
+    let (url, posts) = proxy(&server, "POST", first_is_silent);
+    let begun = Instant::now();
+    run(&["append", "demo/a", "--lines", "x", "--timeout=3m", "--url", &url]).ok();
+    assert!(begun.elapsed() < Duration::from_mins(1));
+    assert_eq!(posts.load(Ordering::SeqCst), 2);
+    assert_eq!(server.run(&["read", "demo/a"]).ok(), "x");
 }
 
 #[test]

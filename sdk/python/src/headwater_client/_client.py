@@ -22,7 +22,7 @@ from ._messages import JSON, to_json
 from ._results import Key, SubscriptionInfo, Wake
 from ._revocation import revoke
 from ._runtime import Runtime
-from ._session import RETRY_SECONDS, TIMEOUT_SECONDS, Session
+from ._session import RETRY_SECONDS, Session
 from ._stream import AsyncStream
 from ._subscriptions.subscription import AsyncSubscription, list_subscriptions
 from ._subscriptions.webhooks import WebhookVerifier
@@ -61,7 +61,7 @@ class AsyncHeadwater:
         token: AsyncToken = None,
         *,
         retry_for: float = RETRY_SECONDS,
-        timeout: float = TIMEOUT_SECONDS,
+        timeout: float = UNSET,
         tls: ssl.SSLContext | None = None,
         headers: Mapping[str, str] | None = None,
         multiplex: bool = UNSET,

@@ -6,16 +6,18 @@ import os
 from collections.abc import Awaitable, Callable, Coroutine, Mapping
 from contextlib import AbstractAsyncContextManager, nullcontext, suppress
 from contextvars import Context
+from functools import partial
 from typing import Any, TypeVar
 from urllib.parse import urlencode
 
 from ._errors import ClientClosed, HeadwaterError, TokenFailure, log
-from ._http import OpenResponse, Prepared, Request, Response, Transport, error_of
+from ._http import OpenResponse, Prepared, Request, Response, Transport, error_of, upload_seconds
 from ._http.credentials import Credentials
 from ._http.first_contact import FirstContact, WatchedTransport
-from ._http.forms import foreign_error, has_form, require_form
+from ._http.forms import foreign_error, has_form, is_stream_read, require_form
 from ._http.redirects import Redirects
 from ._http.retries import Failures, Retries
+from ._http.short_wait import ShortWait, ShortWaits, end_of_retries
 from ._http.slots import RequestSlots, Slots
 from ._http.stream_names import name_stream
 from ._http.urls import basic_authorization, parse_server_url
@@ -48,6 +50,7 @@ class LoopState:
         self.producers = ProducerPool()
         self.request_slots = RequestSlots(self.scheduler)
         self.long_polls = Slots(self.scheduler, max_long_polls)
+        self.short_waits = ShortWaits(scheduler.loop)
         self.parts: dict[object, Any] = {}
         self.live_requests: set[asyncio.Task[Any]] = set()
 
@@ -55,6 +58,7 @@ class LoopState:
         try:
             await self.scheduler.close()
         finally:
+            self.short_waits.stop_timer()
             await self.transport.close()
 
 
@@ -75,6 +79,9 @@ class Session:
     ) -> None:
         """`own_pool_size` is the limit on connections if the application passes an HTTP client."""
         server = parse_server_url(url)
+        self._has_short_waits = timeout is UNSET
+        if timeout is UNSET:
+            timeout = TIMEOUT_SECONDS
         if not timeout > 0:
             raise ValueError("the timeout must be a positive number of seconds")
         if callable(headers):
@@ -167,26 +174,42 @@ class Session:
             await self.scheduler.sleep(delay)
         raise own_error
 
+    def retry_read(
+        self, attempt: Callable[[float], Awaitable[T]], retries: Retries | None = None
+    ) -> Awaitable[T]:
+        """Like `retry`, for the read of a stream. The attempt gets its `retried_until`."""
+        return self.retry(partial(attempt, end_of_retries(retries or self.single)), retries)
+
+    def _retried_until(self, request: Request, retries: Retries | None) -> float:
+        return end_of_retries(retries or self.single) if is_stream_read(request) else 0
+
     async def request(
         self, request: Request, retries: Retries | None = None, pin: Pin | None = None
     ) -> Response:
-        return await self.retry(lambda: self.send(request, pin), retries)
+        retried_until = self._retried_until(request, retries)
+        return await self.retry(lambda: self.send(request, pin, retried_until), retries)
 
     async def json(
         self, request: Request, retries: Retries | None = None, pin: Pin | None = None
     ) -> Any:
         """The value of the response. A body that breaks off is retried."""
+        retried_until = self._retried_until(request, retries)
 
         async def attempt() -> Any:
-            return (await self.send(request, pin)).json()
+            return (await self.send(request, pin, retried_until)).json()
 
         return await self.retry(attempt, retries)
 
-    async def send(self, request: Request, pin: Pin | None = None) -> Response:
-        """One attempt. Raises unless the status is a success."""
+    async def send(
+        self, request: Request, pin: Pin | None = None, retried_until: float = 0
+    ) -> Response:
+        """One attempt. Raises unless the status is a success.
+
+        A request that is safe to repeat has `retried_until`, which is from `end_of_retries`.
+        """
 
         def attempt() -> Coroutine[Any, Any, Response]:
-            return self._repeat_with_other_token(lambda: self._send(request, pin))
+            return self._repeat_with_other_token(lambda: self._send(request, pin, retried_until))
 
         if not request.is_live:
             return await attempt()
@@ -194,9 +217,11 @@ class Session:
             pass
         return response
 
-    async def open(self, request: Request, pin: Pin | None = None) -> OpenResponse:
+    async def open(
+        self, request: Request, pin: Pin | None = None, retried_until: float = 0
+    ) -> OpenResponse:
         """Like `send`, but returns before the body has arrived. The caller closes the response."""
-        return await self._repeat_with_other_token(lambda: self._open(request, pin))
+        return await self._repeat_with_other_token(lambda: self._open(request, pin, retried_until))
 
     def forget_token(self) -> None:
         """Drops the cached token, and ends the live requests of all event loops."""
@@ -248,9 +273,9 @@ class Session:
         """A shared request must not have the trace or the credential of one of its callers."""
         return self.runtime.empty_context() if request.is_shared else None
 
-    async def _send(self, request: Request, pin: Pin | None) -> Response:
+    async def _send(self, request: Request, pin: Pin | None, retried_until: float) -> Response:
         state = self.state
-        prepared, token_number = await self._prepare(request, pin)
+        prepared, token_number = await self._prepare(request, pin, retried_until)
         redirects = Redirects(self._transport_for(request), prepared)
         with redirects.naming_target():
             async with self.slot_for(request, _token_of(prepared)):
@@ -263,9 +288,9 @@ class Session:
         _check_incarnation(request, response, pin)
         return response
 
-    async def _open(self, request: Request, pin: Pin | None) -> OpenResponse:
+    async def _open(self, request: Request, pin: Pin | None, retried_until: float) -> OpenResponse:
         state = self.state
-        prepared, token_number = await self._prepare(request, pin)
+        prepared, token_number = await self._prepare(request, pin, retried_until)
         redirects = Redirects(self._transport_for(request), prepared)
         response: OpenResponse | None = None
 
@@ -315,7 +340,9 @@ class Session:
         finally:
             self.is_closed = True
 
-    async def _prepare(self, request: Request, pin: Pin | None) -> tuple[Prepared, int]:
+    async def _prepare(
+        self, request: Request, pin: Pin | None, retried_until: float = 0
+    ) -> tuple[Prepared, int]:
         if (token := request.token if request.bearer is None else request.bearer) is None:
             token = await self.credentials.get(self.scheduler, self.timeout)
         query = request.query | pin.query() if pin else dict(request.query)
@@ -330,7 +357,10 @@ class Session:
         if not all(value.isascii() and value.isprintable() for value in headers.values()):
             raise ValueError("the token, content type or rule is not valid in a header")
         url = self._url + request.path + (f"?{urlencode(query)}" if query else "")
-        prepared = Prepared(request.method, url, headers, request.body, self.timeout)
+        wait = None
+        if retried_until and self._has_short_waits and not request.is_live:
+            wait = ShortWait(self.state.short_waits, upload_seconds(request.body), retried_until)
+        prepared = Prepared(request.method, url, headers, request.body, self.timeout, wait)
         return prepared, self.credentials.number
 
     def _require_success(self, request: Request, response: Response, token_number: int) -> None:

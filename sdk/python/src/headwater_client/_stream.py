@@ -301,7 +301,7 @@ class AsyncStream:
 
         `Stream.bootstrap` describes the arguments.
         """
-        start = await self._session.retry(lambda: self._open_bootstrap(skip_gaps))
+        start = await self._open_bootstrap(skip_gaps)
         try:
             messages, incarnation = start.messages(), start.incarnation
             yield AsyncBootstrap(
@@ -423,5 +423,8 @@ class AsyncStream:
         return Outbox(self._session, self._address, self._content_type, pin, named, retries)
 
     async def _open_bootstrap(self, skip_gaps: bool) -> OpenBootstrap:
-        pin = self._operation_pin()
-        return await OpenBootstrap.open(self._session, self._address, pin, skip_gaps)
+        async def attempt(retried_until: float) -> OpenBootstrap:
+            source = self._session, self._address, self._operation_pin()
+            return await OpenBootstrap.open(*source, skip_gaps, retried_until)
+
+        return await self._session.retry_read(attempt)

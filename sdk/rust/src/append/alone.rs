@@ -12,6 +12,7 @@ use crate::form::MAY_BE_STORED;
 use crate::message::{encode, push_frame};
 use crate::response::{self, broken_off, header, incarnation, next_offset, refusal};
 use crate::retry::Attempt;
+use crate::short_wait::Retried;
 
 #[derive(Deserialize)]
 struct FrameResult {
@@ -53,7 +54,7 @@ pub(super) async fn send(this: &Outgoing) -> Attempt<Appended> {
     let token = this.authorize(&request).await?;
     let age = this.retry_age_ms().map(|age| age.to_string());
     let request = request.query("retry_age_ms", age.as_deref());
-    let (head, body) = request.open_with(token).await?.into_parts();
+    let (head, body) = request.open_with(token, this.retried).await?.into_parts();
     let (body, incarnation) = (body.collect().await?, incarnation(&head.headers));
     let producer_seq = header(&head.headers, "producer-seq");
     let incomplete = |error: HeadwaterError| error.with_note(MAY_BE_STORED);
@@ -78,7 +79,8 @@ async fn close(this: &Outgoing) -> Attempt<Appended> {
     let Append { stream, content, .. } = &*this.append;
     let request = (stream.request(Method::POST).header("stream-closed", "true"))
         .header("stream-expected-offset", content.expect_offset.as_deref());
-    let (head, body) = request.open_with(this.authorize(&request).await?).await?.into_parts();
+    let token = this.authorize(&request).await?;
+    let (head, body) = request.open_with(token, Retried::No).await?.into_parts();
     body.collect().await?;
     let offset = next_offset(&head.headers).unwrap_or_default();
     Ok(Appended { offset, duplicate: false, ..Appended::unplaced(incarnation(&head.headers)) })

@@ -13,6 +13,7 @@ use crate::error::Result;
 use crate::message::Message;
 use crate::producer::Producer;
 use crate::retry::{Attempt, Patience};
+use crate::short_wait::Retried;
 use crate::stream::AsyncStream;
 
 /// Messages for a stream that has to end at an offset.
@@ -58,8 +59,9 @@ impl AtomicSender {
         }
         let mut retry = self.first.append.stream.session.retry(patience);
         let began = Instant::now();
+        let retried = Retried::since(began, patience);
         loop {
-            match Box::pin(self.attempt()).await {
+            match Box::pin(self.attempt(retried)).await {
                 Ok(results) => return Ok(results),
                 Err(failure) => retry.wait(failure).await?,
             }
@@ -71,13 +73,14 @@ impl AtomicSender {
         self.first.first_attempt.is_some()
     }
 
-    async fn attempt(&self) -> Attempt<Vec<Appended>> {
+    async fn attempt(&self, retried: Retried) -> Attempt<Vec<Appended>> {
         let _place = place_in_limit(&self.first.append.stream).await?;
         let first_attempt = self.first.first_attempt;
         let outgoing = |sender: &Sender| Outgoing {
             append: Arc::clone(&sender.append),
             first_attempt,
             token: None,
+            retried,
         };
         let group: Vec<_> = [&self.first].into_iter().chain(&self.others).map(outgoing).collect();
         let (results, _token) = shared::exchange(&group, self.grouping).await?;

@@ -14,6 +14,7 @@ use crate::error::Result;
 use crate::message::{JSON, Message, is_type};
 use crate::producer::{Producer, Slot};
 use crate::retry::{Attempt, Failure, Kind};
+use crate::short_wait::Retried;
 use crate::stream::AsyncStream;
 
 /// A call of `append` or `close`.
@@ -21,6 +22,7 @@ pub(super) struct Call {
     pub(super) stream: AsyncStream,
     content: Content,
     key: Option<Producer>,
+    retried: Retried,
     /// From its first attempt on, a call stays in one append, whose producer stores it once.
     sent: Option<Arc<Sent>>,
 }
@@ -42,7 +44,8 @@ pub(super) struct Round {
 
 impl Call {
     pub(super) fn new(stream: &AsyncStream, content: Content, key: Option<Producer>) -> Self {
-        Self { stream: stream.clone(), content, key, sent: None }
+        let retried = Retried::from_now(stream.session.patience());
+        Self { stream: stream.clone(), content, key, retried, sent: None }
     }
 
     /// Stores the call without waiting for others, and without holding them up.
@@ -57,7 +60,7 @@ impl Call {
     }
 
     fn can_join(&self, first: &Self) -> bool {
-        let Self { stream, content, key, sent } = self;
+        let Self { stream, content, key, sent, .. } = self;
         let has_condition =
             key.is_some() || stream.pin.is_some() || content.expect_offset.is_some();
         // The server does not store the whitespace around a message, so no offset counts it.
@@ -164,12 +167,13 @@ fn outgoing(calls: &mut [&mut Call], token: Option<&Arc<str>>) -> Result<Outgoin
             Content { messages: messages.cloned().collect(), ..Content::default() }
         }
     };
-    let token = token.cloned();
+    // The first call is the oldest, so its retries end first.
+    let (token, retried) = (token.cloned(), first.retried);
     if let Some(sent) = &first.sent {
         // A retry leaves out the calls that have ended. With one producer, the server stores one
         // attempt, whatever each contains.
         let (append, _) = Append::new(&first.stream, content(), Some(sent.producer.clone()))?;
-        return Ok(Outgoing { append, first_attempt: Some(sent.first_attempt), token });
+        return Ok(Outgoing { append, first_attempt: Some(sent.first_attempt), token, retried });
     }
     let (append, slot) = Append::new(&first.stream, content(), first.key.clone())?;
     let (is_joined, first_attempt) = (calls.len() > 1, Instant::now());
@@ -178,7 +182,7 @@ fn outgoing(calls: &mut [&mut Call], token: Option<&Arc<str>>) -> Result<Outgoin
     for call in calls {
         call.sent = Some(sent.clone());
     }
-    Ok(Outgoing { append, first_attempt: None, token })
+    Ok(Outgoing { append, first_attempt: None, token, retried })
 }
 
 /// Offsets count each message, and a separator after it.

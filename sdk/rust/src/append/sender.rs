@@ -9,6 +9,7 @@ use super::{Append, Appended, Content, Outgoing};
 use crate::error::Result;
 use crate::producer::{Producer, Slot};
 use crate::retry::Patience;
+use crate::short_wait::Retried;
 use crate::stream::AsyncStream;
 
 pub(super) struct Sender {
@@ -33,9 +34,10 @@ impl Sender {
     pub(super) async fn send(&mut self, patience: Patience) -> Result<Appended> {
         let mut retry = self.append.stream.session.retry(patience);
         let began = Instant::now();
+        let retried = Retried::since(began, patience);
         loop {
             let (append, first_attempt) = (self.append.clone(), self.first_attempt);
-            let this = Outgoing { append, first_attempt, token: None };
+            let this = Outgoing { append, first_attempt, token: None, retried };
             match Box::pin(send::one(&this, &mut self.route)).await {
                 Ok(appended) => return Ok(appended),
                 Err(failure) => retry.wait(failure).await?,

@@ -166,7 +166,8 @@ pub(super) async fn exchange(
     // The wait for a token counts in the ages.
     let token = first.authorize(&request).await?;
     let request = request.body(FRAMES, encode(group, grouping)?);
-    let (head, body) = request.open_with(token.clone()).await?.into_parts();
+    let retried = group.iter().fold(first.retried, |least, this| least.min(this.retried));
+    let (head, body) = request.open_with(token.clone(), retried).await?.into_parts();
     if !has_type(&head.headers, JSON) {
         return Err(HeadwaterError::bad_connection("the response has no results").into());
     }

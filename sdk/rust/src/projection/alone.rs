@@ -14,6 +14,7 @@ use crate::page::{Batch, ReadOptions};
 use crate::read::Start;
 use crate::response::broken_off;
 use crate::retry::{Failure, Kind};
+use crate::short_wait::Retried;
 use crate::stream::AsyncStream;
 use crate::transport::Body;
 
@@ -40,7 +41,7 @@ impl OwnRead {
     ///
     /// After a temporary failure, `next` repeats the request.
     pub(super) async fn read_ahead(&mut self, max_bytes: usize) {
-        let mut response = match self.stream.bootstrap_request().open().await {
+        let mut response = match self.stream.bootstrap_request().open(Retried::No).await {
             Ok(response) => response,
             Err(Failure { error, kind }) => {
                 self.ahead = (kind == Kind::Final).then_some(Err(error));

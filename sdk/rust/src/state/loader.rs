@@ -9,6 +9,7 @@ use crate::error::{HeadwaterError, Result, TRIMMED_CODE};
 use crate::message::{JSON, Message, is_type};
 use crate::read::Start;
 use crate::retry::{Attempt, Patience};
+use crate::short_wait::Retried;
 use crate::snapshot_info::SnapshotInfo;
 use crate::stream::AsyncStream;
 use crate::warning::warn;
@@ -131,17 +132,18 @@ impl<S: VersionedState> Folded<S> {
 
     async fn bootstrap(&mut self, history: History) -> Result<Bootstrapped> {
         let mut retry = self.stream.session.retry(self.patience);
+        let retried = Retried::from_now(self.patience);
         loop {
-            match Box::pin(self.try_bootstrap(history)).await {
+            match Box::pin(self.try_bootstrap(history, retried)).await {
                 Ok(outcome) => return Ok(outcome),
                 Err(failure) => retry.wait(failure).await?,
             }
         }
     }
 
-    async fn try_bootstrap(&mut self, history: History) -> Attempt<Bootstrapped> {
+    async fn try_bootstrap(&mut self, history: History, retried: Retried) -> Attempt<Bootstrapped> {
         // A cut begins a new bootstrap, since a newer snapshot may have replaced the rest.
-        let mut bootstrap = self.stream.open_bootstrap(OnCut::Fail).await?;
+        let mut bootstrap = self.stream.open_bootstrap(OnCut::Fail, retried).await?;
         if let Some(gap) = &bootstrap.gap {
             return Err(HeadwaterError::history_lost(&gap.to_offset)
                 .about(&self.stream.path)

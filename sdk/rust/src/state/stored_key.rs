@@ -12,6 +12,7 @@ use crate::producer::Producer;
 use crate::read::Start;
 use crate::response::{self, header, silence};
 use crate::retry::{Attempt, Backoff, FIRST_DELAY, Failure, Kind, MAX_DELAY, Patience};
+use crate::short_wait::Retried;
 use crate::stream::AsyncStream;
 
 /// A proxy may never respond to a request that it does not know.
@@ -116,7 +117,7 @@ impl AsyncStream {
 
     /// `None` if the response to a bootstrap does not say.
     async fn knows_producer(&self, id: &str) -> Attempt<Option<bool>> {
-        let response = self.bootstrap_request().header("producer-id", id).open().await?;
+        let response = self.bootstrap_request().header("producer-id", id).open(Retried::No).await?;
         Ok(header::<u64>(response.headers(), "producer-expected-seq").map(|seq| seq > 0))
     }
 

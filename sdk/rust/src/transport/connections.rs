@@ -7,7 +7,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::stream::BoxStream;
 use futures_util::{StreamExt as _, TryStreamExt as _};
-use headwater_connector::{Client, ConnectionLimits, Connector};
+use headwater_connector::{Client, ConnectionLimits, Connector, Peer};
 use http::header::USER_AGENT;
 use http::{HeaderValue, Request, Response};
 use http_body_util::{BodyExt as _, Either, Full, StreamBody};
@@ -62,6 +62,11 @@ impl Connections {
         let response = response.await.map_err(|error| to_io(&error, error.is_connect()))?;
         self.has_answered.store(true, Ordering::Relaxed);
         Ok(response.map(|body| body.into_data_stream().map_err(|it| to_io(&it, false)).boxed()))
+    }
+
+    /// See [`Client::avoid`].
+    pub(super) fn avoid(&self, peer: &Peer, waited: Duration) {
+        self.client.read().avoid(peer, waited);
     }
 
     /// Closes the idle connections after a timeout, and returns its error. If a balancer's machine

@@ -1,5 +1,7 @@
 //! The token of the user for whom a task or thread acts.
 
+use std::time::Duration;
+
 use bytes::Bytes;
 use futures_util::{StreamExt as _, TryStreamExt as _};
 use headwater_client::{HeadwaterError, HttpClient, ResponseFuture};
@@ -8,6 +10,9 @@ use http_body_util::{BodyExt as _, Full};
 use hyper_util::client::legacy::Client;
 use hyper_util::client::legacy::connect::HttpConnector;
 use hyper_util::rt::TokioExecutor;
+
+/// The manual asks for this, so that a retry does not get another connection to a silent node.
+const IDLE_TIMEOUT: Duration = Duration::from_secs(4);
 
 tokio::task_local!(pub(crate) static CALLER: String);
 
@@ -21,7 +26,8 @@ pub(crate) struct AsCaller(Client<HttpConnector, Full<Bytes>>, &'static str);
 
 impl AsCaller {
     pub(crate) fn new(own_token: &'static str) -> Self {
-        Self(Client::builder(TokioExecutor::new()).build_http(), own_token)
+        let mut builder = Client::builder(TokioExecutor::new());
+        Self(builder.pool_idle_timeout(IDLE_TIMEOUT).build_http(), own_token)
     }
 }
 

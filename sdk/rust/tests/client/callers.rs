@@ -1,5 +1,7 @@
 //! One client that acts for several users.
 
+use std::time::Duration;
+
 use futures_util::FutureExt as _;
 use futures_util::future::{join_all, try_join_all};
 use headwater_client::{AppendOptions, AsyncHeadwater, KeyOptions, NewApiKey, Result};
@@ -109,7 +111,8 @@ fn the_writer_of_a_users_client_has_that_users_token() -> Result<()> {
 async fn open_appends_are_bounded_for_each_bucket() -> Result<()> {
     let (server, log) = (Server::new(), Log::default());
     create(&server)?;
-    let client = without_token(&server).with_http_client(log.stalling("/slow/"));
+    let client = without_token(&server).with_timeout(Duration::from_hours(1));
+    let client = client.with_http_client(log.stalling("/slow/"));
     let (slow, other) = (client.stream("slow/a")?, client.stream("demo/a")?);
     let mut stalled: Vec<_> = (0..100).map(|_| Box::pin(slow.append("1"))).collect();
     assert!(stalled.iter_mut().all(|append| append.now_or_never().is_none()));

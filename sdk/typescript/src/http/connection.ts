@@ -25,12 +25,13 @@ import {
 } from "./credential.js"
 import { exchange } from "./exchange.js"
 import { FirstContact } from "./first-contact.js"
-import { type Form, formOf, isWrite, routeOf } from "./forms.js"
+import { type Form, formOf, isStreamRead, isWrite, routeOf } from "./forms.js"
 import { frameworkRefusalIn } from "./framework-signals.js"
 import { type Incoming, readAll } from "./incoming.js"
 import type { Route } from "./redirects.js"
 import { RequestLimit } from "./request-limit.js"
 import { Backoff, isFromProxy, isTemporary, MAX_RETRY_AFTER_MS, retryAfterMs } from "./retry.js"
+import { endOfRetries, ShortWait } from "./short-wait.js"
 
 /** A live reader fails when the server has refused so many new tokens in a row. */
 const MAX_REFUSED_TOKENS = 3
@@ -52,7 +53,10 @@ export interface ClientOptions {
   cacheToken?: boolean
   /** How long a request is retried. Default: 60,000. Live readers retry without a limit. */
   retryForMs?: number
-  /** How long a connection may be silent before it counts as broken. Default: 40,000. */
+  /**
+   * How long a connection may be silent before it counts as broken. Default: 40,000. Unless you
+   * set it, an append or a read is first retried after 7 seconds without a response.
+   */
   timeoutMs?: number
   /**
    * Replaces the global `fetch`, for example to send cookies or to use a proxy. In a backend, it may
@@ -142,6 +146,8 @@ export class Connection {
   readonly #credential: Credential
   readonly #firstContact: FirstContact
   readonly #limit: RequestLimit
+  /** Is missing if the application has chosen a timeout. */
+  readonly #shortWait?: ShortWait
   /** Breaks the connections of the live reads that have the client's credential. */
   readonly #liveRequests = new Set<() => void>()
   /** Is set only with the `fetch` of Node.js, which is faster if it need not expect a redirect. */
@@ -157,6 +163,7 @@ export class Connection {
     this.url = origin + pathname.replace(/\/+$/, "")
     this.retryForMs = options.retryForMs ?? 60_000
     this.timeoutMs = timerMs(options.timeoutMs ?? 40_000)
+    if (options.timeoutMs == null) this.#shortWait = new ShortWait()
     if (!options.fetch && !hasResponseStreams()) this.hasStreamingFetch = false
     if (!options.fetch && hasNodeFetch()) this.#appendRoute = {}
     this.#options = options
@@ -220,11 +227,23 @@ export class Connection {
 
   /** Retries until `consume` has taken what it needs from a response. */
   open<R>(path: string, request: Request, consume: Consumer<R>): Promise<R> {
-    return this.retry(request, () => this.attempt(path, request, consume))
+    const retriedUntil = this.endOfRetries(request)
+    return this.retry(request, () => this.attempt(path, request, consume, retriedUntil))
   }
 
-  async attempt<R>(path: string, request: Request, consume: Consumer<R>): Promise<R> {
-    const send = (token: MaybeToken) => this.#exchange(path, request, token)
+  /** The `retriedUntil` of a call that begins now. */
+  endOfRetries({ retryForMs = this.retryForMs }: Request): number {
+    return endOfRetries(retryForMs)
+  }
+
+  /** Without `retriedUntil`, the attempt has the whole timeout. */
+  async attempt<R>(
+    path: string,
+    request: Request,
+    consume: Consumer<R>,
+    retriedUntil = 0,
+  ): Promise<R> {
+    const send = (token: MaybeToken) => this.#exchange(path, request, token, retriedUntil)
     // A live read stays open, so a limit would keep further readers out.
     const isLimited =
       !request.query?.live && (request.limit || !(this.sharesAppends || isolatesRequests))
@@ -299,7 +318,7 @@ export class Connection {
     return isOutage || hasCode(error, "DISK_FULL")
   }
 
-  async #exchange(path: string, request: Request, token?: string | null) {
+  async #exchange(path: string, request: Request, token: MaybeToken, retriedUntil: number) {
     const { method, body, keepalive, signal, pin, firstChunkMs } = request
     const route = routeOf(method ?? "GET", path)
     const form = request.form ?? formOf(route)
@@ -325,8 +344,27 @@ export class Connection {
     const hasProducer = headers.has(PRODUCER_ID_HEADER)
     const appendRoute = request.isRepeatable ? this.#appendRoute : undefined
     const ownPath = isRaw || request.form ? undefined : path
-    const checks = { route, form, isRaw, pin, body, hasProducer, appendRoute, ownPath }
-    const options = { fetch, token, timeoutMs, firstChunkMs, onBody, openRequests, ...checks }
+    // A `fetch` that does not stream shows only the end of a response, and not its beginning.
+    const isPlainRead = ownPath && !query.live && this.hasStreamingFetch !== false
+    const mayLeave = retriedUntil && (request.isRepeatable || (isPlainRead && isStreamRead(route)))
+    const options = {
+      fetch,
+      token,
+      timeoutMs,
+      firstChunkMs,
+      shortWait: mayLeave ? this.#shortWait : undefined,
+      retriedUntil,
+      onBody,
+      openRequests,
+      route,
+      form,
+      isRaw,
+      pin,
+      body,
+      hasProducer,
+      appendRoute,
+      ownPath,
+    }
     const init = { method, headers, body, keepalive, signal }
     if (this.#firstContact.hasResponse) return exchange(url, init, options)
     const mayWait = Boolean(query.live) || headers.has("prefer")

@@ -6,6 +6,7 @@ import { mayBeBackend } from "../runtime.js"
 import { type Call, isProblem, requireOwnSuccess } from "./foreign.js"
 import type { Incoming } from "./incoming.js"
 import { type Fetch, type Init, Redirects, type Route } from "./redirects.js"
+import type { ShortWait } from "./short-wait.js"
 import { nameStream, refusedStream } from "./stream-errors.js"
 import { Transfer, type TransferOptions } from "./transfer.js"
 
@@ -21,10 +22,13 @@ interface ExchangeOptions extends Call, TransferOptions {
   appendRoute?: Route
   /** The path below the server's URL, if the package has built it. */
   ownPath?: string
+  /** Is set if the request is safe to repeat, and its call is retried long enough. */
+  shortWait?: ShortWait
+  retriedUntil: number
 }
 
 export async function exchange(url: URL, init: Init, options: ExchangeOptions): Promise<Incoming> {
-  const { fetch, token, pin, onBody } = options
+  const { fetch, token, pin, onBody, shortWait, retriedUntil } = options
   const transfer = new Transfer(init.signal, options)
   const { cancel, timed } = transfer
 
@@ -49,7 +53,9 @@ export async function exchange(url: URL, init: Init, options: ExchangeOptions): 
   }
 
   try {
-    const response = await timed(withCurrentSnapshot(url, send), uploadMs)
+    const sent = withCurrentSnapshot(url, send)
+    const limited = shortWait?.for(sent, transfer, uploadMs, retriedUntil) ?? timed(sent, uploadMs)
+    const response = await limited
     const { status, headers, body } = response
     const isStreamed = typeof body?.getReader === "function"
     if (body !== null) onBody(isStreamed)

@@ -92,6 +92,8 @@ export function streamPathIn(path: string): string | undefined {
 
 export const isWrite = (route: string): boolean => !/^(GET |HEAD |POST \/-\/read(\/|$))/.test(route)
 
+export const isStreamRead = (route: string): boolean => /^(GET|HEAD) stream/.test(route)
+
 export function formOf(route: string): Form {
   const form = FORMS.find(([pattern]) => pattern.test(route))?.[1] ?? "not a page"
   // The result of such a write repeats the values of its JSON.

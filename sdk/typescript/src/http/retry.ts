@@ -3,7 +3,7 @@
 import { ForeignResponse, HeadwaterError, hasCode } from "../errors.js"
 
 const FIRST_DELAY_MS = 100
-const MAX_DELAY_MS = 2000
+export const MAX_DELAY_MS = 2000
 export const MAX_RETRY_AFTER_MS = 60_000
 
 /** Growing delays with jitter. */

@@ -36,8 +36,8 @@ export class Transfer {
   readonly cancel = (): void => this.#abort()
 
   /** Fails at the timeout or a cancellation, even if `step` ignores the signal. */
-  readonly timed = async <T>(step: Promise<T>, extraMs = 0): Promise<T> => {
-    const timer = setTimeout(() => this.#abort(new Timeout()), timerMs(this.#limitMs + extraMs))
+  readonly timed = async <T>(step: Promise<T>, extraMs = 0, ms = this.#limitMs): Promise<T> => {
+    const timer = setTimeout(() => this.#abort(new Timeout()), timerMs(ms + extraMs))
     try {
       return await new Promise<T>((resolve, reject) => {
         this.#interrupt = reject

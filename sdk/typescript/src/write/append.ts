@@ -35,7 +35,7 @@ export interface AppendRequest
   /** The attributes that the append sets. Null removes one. They need `sendElement`. */
   attrs?: object
   /** Sends the append alone, but not to the stream's own URL, which would ignore the attributes. */
-  sendElement?: (element: () => object) => Promise<Appended>
+  sendElement?: (element: () => object, retriedUntil: number) => Promise<Appended>
 }
 
 /** One append of a request for several streams. */
@@ -66,7 +66,8 @@ export async function append<T>(
     const withPooled = (pooled: Producer) => append(endpoint, messages, request, pooled)
     return connection.producers.use(path.name, withPooled)
   }
-  const operation = new Append(endpoint, messages, request, producer)
+  const retriedUntil = connection.endOfRetries(request)
+  const operation = new Append(endpoint, messages, request, producer, retriedUntil)
   const appended = await connection.retry(request, () => operation.attempt(request))
   if (producer) producer.sequence += operation.isBatch ? messages.length : 1
   return appended
@@ -101,6 +102,7 @@ export class Append<T> {
   readonly #endpoint: Endpoint<T>
   readonly #request: AppendRequest
   readonly #producer: Producer | null
+  readonly #retriedUntil: number
   readonly #startedAt = performance.now()
   /** A shared request takes one number for a batch, so its retries have to keep their form. */
   #form?: "alone" | "shared"
@@ -112,11 +114,13 @@ export class Append<T> {
     messages: Bytes[],
     request: AppendRequest,
     producer: Producer | null,
+    retriedUntil: number,
   ) {
     this.#endpoint = endpoint
     this.messages = messages
     this.#request = request
     this.#producer = producer
+    this.#retriedUntil = retriedUntil
     this.isBatch = isBatch(endpoint.codec, messages, request)
   }
 
@@ -162,6 +166,7 @@ export class Append<T> {
       alone: () => this.#sendAlone(caller),
       keepsSharedForm: this.#form === "shared",
       hasProducer: this.#producer !== null,
+      retriedUntil: this.#retriedUntil,
     }
   }
 
@@ -198,7 +203,9 @@ export class Append<T> {
   }
 
   async #sendAlone({ signal, callerToken }: Caller): Promise<Appended> {
-    if (this.#request.sendElement) return this.#request.sendElement(() => this.#element())
+    const retriedUntil = this.#retriedUntil
+    const { sendElement } = this.#request
+    if (sendElement) return sendElement(() => this.#element(), retriedUntil)
     const { connection, path, codec, pin } = this.#endpoint
     const { expectOffset, expectRecord, close, keepalive } = this.#request
     const [producer, messages] = [this.#producer, this.messages]
@@ -224,10 +231,10 @@ export class Append<T> {
     if (this.isBatch) {
       const batch = { body: frameAll(messages), ...post }
       const consume = (incoming: Incoming) => readBatch(incoming, this.#wasShared)
-      return connection.attempt(`${path.resources}/append-batch`, batch, consume)
+      return connection.attempt(`${path.resources}/append-batch`, batch, consume, retriedUntil)
     }
     const body = codec.isJson ? jsonArray(messages) : messages[0]
-    return connection.attempt(path.encoded, { body, ...post }, readAppended)
+    return connection.attempt(path.encoded, { body, ...post }, readAppended, retriedUntil)
   }
 }
 

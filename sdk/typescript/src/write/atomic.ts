@@ -21,8 +21,8 @@ export async function appendAtomically<T>(
 ): Promise<Appended[]> {
   const { endpoint, messages, expectOffset, attrs } = appends[0] as StreamAppend<T>
   if (appends.length === 1) {
-    const sendElement = async (element: () => object) => {
-      const [result] = await post(appends, request, () => [element()])
+    const sendElement = async (element: () => object, retriedUntil: number) => {
+      const [result] = await post(appends, request, retriedUntil, () => [element()])
       return toAppended(result)
     }
     const summary = attrs && { attrs, sendElement }
@@ -44,8 +44,9 @@ async function send<T>(
 ): Promise<Appended[]> {
   const { connection } = (appends[0] as StreamAppend<T>).endpoint
   const startedAt = performance.now()
+  const retriedUntil = connection.endOfRetries(request)
   const attempt = (isRetry: boolean) =>
-    post(appends, request, () => {
+    post(appends, request, retriedUntil, () => {
       const hasAge = isRetry && producers[0]?.isTemporary
       const ageMs = hasAge ? Math.ceil(performance.now() - startedAt) : undefined
       return appends.map((each, index) => elementOf(each, producers[index], ageMs))
@@ -58,6 +59,7 @@ async function send<T>(
 async function post<T>(
   appends: StreamAppend<T>[],
   { signal, retryForMs }: AtomicRequest,
+  retriedUntil: number,
   elements: () => object[],
 ): Promise<Result[]> {
   const { connection, path } = (appends[0] as StreamAppend<T>).endpoint
@@ -66,10 +68,12 @@ async function post<T>(
     headers: { "content-type": FRAMES_TYPE },
     signal,
     retryForMs,
+    isRepeatable: true,
     get body() {
       return framedBody({ appends: elements(), atomic: true }, appends)
     },
   }
   const consume = readJson<{ results: Result[] }>
-  return (await connection.attempt(`/-/append${path.scope}`, request, consume)).results
+  const route = `/-/append${path.scope}`
+  return (await connection.attempt(route, request, consume, retriedUntil)).results
 }

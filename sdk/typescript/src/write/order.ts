@@ -8,6 +8,7 @@
 import { hasStatus } from "../errors.js"
 import { type CallerToken, TokenFailure } from "../http/credential.js"
 import { isTemporary } from "../http/retry.js"
+import { endOfRetries } from "../http/short-wait.js"
 import { afterPendingIo, isolatesRequests } from "../runtime.js"
 import type { Session } from "../session.js"
 import { throwIfAborted, unlessAborted } from "../signals.js"
@@ -42,7 +43,9 @@ export function appendInOrder(call: Call): Promise<string> {
   const order = orders.get(root) ?? { queues: new Map(), admissions: new Map() }
   orders.set(root, order)
   const retryForMs = call.request.retryForMs ?? connection.retryForMs
-  const waiting: Waiting = { calledAt: performance.now(), retryForMs, ...call }
+  const calledAt = performance.now()
+  const retriedUntil = endOfRetries(retryForMs, calledAt)
+  const waiting: Waiting = { calledAt, retryForMs, retriedUntil, ...call }
   // Neither a lease nor a token has a line break.
   const stream = `${lease ?? ""}\n${path.name}`
   return hasOneCaller ? enter(order, `\n${stream}`, waiting) : admit(order, stream, waiting)

@@ -9,6 +9,7 @@ import type { Endpoint } from "../endpoint.js"
 import { HeadwaterError, hasStatus } from "../errors.js"
 import { type Bytes, byteLength } from "../frames.js"
 import { isTemporary } from "../http/retry.js"
+import { earliestEnd } from "../http/short-wait.js"
 import { nameStream } from "../http/stream-errors.js"
 import { Append, type AppendRequest, fitsSharedRequest } from "./append.js"
 import type { Producer } from "./producer.js"
@@ -20,6 +21,8 @@ export interface Call {
   messages: Bytes[]
   request: Pick<AppendRequest, "expectOffset" | "expectRecord" | "close" | "signal" | "retryForMs">
   key?: Producer
+  /** The result of `endOfRetries`, once the call is in a queue. */
+  retriedUntil?: number
   /** From its first attempt on, a call stays in one append, whose producer stores it once. */
   sent?: Sent
 }
@@ -105,7 +108,8 @@ async function sendAsOne(calls: Call[], caller: Caller): Promise<(Outcome | unde
 function begin(calls: Call[]): Sent {
   const { endpoint, messages, request, key } = calls[0] as Call
   const pooled = key ? undefined : endpoint.connection.producers.take(endpoint.path.name)
-  const append = new Append(endpoint, messages, request, key ?? pooled?.producer ?? null)
+  const producer = key ?? pooled?.producer ?? null
+  const append = new Append(endpoint, messages, request, producer, earliestEnd(calls))
   const isJoined = calls.length > 1
   const sent = { append, isJoined, calls: calls.length, releaseProducer: pooled?.release }
   for (const call of calls) call.sent = sent

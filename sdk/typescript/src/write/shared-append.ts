@@ -6,6 +6,7 @@ import { type Bytes, byteLength, FRAMES_TYPE, frameAll } from "../frames.js"
 import type { Connection, Request } from "../http/connection.js"
 import { type Incoming, readJson } from "../http/incoming.js"
 import { isTemporary } from "../http/retry.js"
+import { earliestEnd } from "../http/short-wait.js"
 import type { Suspensions } from "../http/suspensions.js"
 import { type Pin, replaced } from "../pin.js"
 import { afterPendingIo, hasFewConnections, isolatesRequests } from "../runtime.js"
@@ -54,6 +55,7 @@ export interface Attempt {
   /** Whether it goes alone only if the server refuses the shared request. */
   keepsSharedForm: boolean
   hasProducer: boolean
+  retriedUntil: number
 }
 
 /** There is no value if the attempt was refused, but may succeed in another request. */
@@ -178,7 +180,7 @@ export class SharedAppends {
       hasOtherToken: () => hasOtherTokenThan(incoming.token),
     })
     try {
-      const results = await this.#connection.attempt(route, request, consume)
+      const results = await this.#connection.attempt(route, request, consume, earliestEnd(batch))
       this.#connection.hasSharedAppends = true
       return results
     } catch (error) {

@@ -13,7 +13,7 @@ from .._http.network import Network
 from .._http.with_httpx import is_client, pool_size
 from .._messages import JSON
 from .._results import Key, SubscriptionInfo, Wake
-from .._session import RETRY_SECONDS, TIMEOUT_SECONDS, Session
+from .._session import RETRY_SECONDS, Session
 from .._unset import UNSET
 from .bucket import Bucket
 from .calls import iterate, run
@@ -56,7 +56,8 @@ class Headwater:
             raises a `HeadwaterError` with the status 401 or 403.
         retry_for: For how many seconds a request is repeated while the server is unavailable. The
             default is 60, with no limit for `follow` and `changes`.
-        timeout: An attempt fails after so many seconds of silence.
+        timeout: An attempt fails after so many seconds of silence. The default is 40. Unless you
+            set it, an append or a read is first retried after 7 seconds without a response.
         tls: Replaces the default certificates, which are the system's and certifi's. An untrusted
             certificate is not retried, unless the server has responded before.
         headers: Are added to each request, and are the same for all callers.
@@ -80,7 +81,7 @@ class Headwater:
         token: Token = None,
         *,
         retry_for: float | None = None,
-        timeout: float = TIMEOUT_SECONDS,
+        timeout: float = UNSET,
         tls: ssl.SSLContext | None = None,
         headers: Mapping[str, str] | None = None,
         multiplex: bool = UNSET,

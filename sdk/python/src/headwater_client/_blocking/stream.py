@@ -319,7 +319,7 @@ class Stream:
             HeadwaterError: `OFFSET_TRIMMED` if there are such messages, and they are not skipped.
         """
         stream, owner = self._stream, threads()
-        start = run(stream._session.retry(lambda: stream._open_bootstrap(skip_gaps)))
+        start = run(stream._open_bootstrap(skip_gaps))
         try:
             messages, incarnation = _messages(start, owner), start.incarnation
             yield Bootstrap(

@@ -6,7 +6,7 @@ import _socket
 import socket
 from _thread import RLock
 from collections.abc import Callable, Iterator, Mapping
-from contextlib import closing, suppress
+from contextlib import closing, nullcontext, suppress
 from contextvars import ContextVar
 from typing import TYPE_CHECKING, Any, TypeVar
 
@@ -29,13 +29,17 @@ class BlockingHttpxTransport:
         self._http = http
 
     async def send(self, request: Prepared) -> Response:
-        with closing(_Exchange(self._http, request)) as exchange:
+        with (
+            closing(_Exchange(self._http, request)) as exchange,
+            request.short_wait or nullcontext(),
+        ):
             return await exchange.call(exchange.send)
 
     async def open(self, request: Prepared) -> OpenResponse:
         exchange = _Exchange(self._http, request)
         try:
-            await exchange.call(exchange.start)
+            with request.short_wait or nullcontext():
+                await exchange.call(exchange.start)
         except BaseException:
             exchange.close()
             raise
@@ -72,6 +76,8 @@ class _Exchange(OpenResponse):
         request = build(self._http, self._request)
         request.extensions["trace"] = self._trace
         response = self._response = self._http.send(request, stream=True, follow_redirects=False)
+        if self._request.short_wait:
+            self._request.short_wait.note_response()
         self.status, self.headers = response.status_code, response.headers
         self._chunks = response.iter_bytes()
         if response.http_version == "HTTP/1.1" and not response.is_closed:

@@ -9,6 +9,7 @@ from typing import Any, NamedTuple, Protocol
 
 from .._errors import HeadwaterError, incomplete, refusal, replaced, without_offset
 from .._messages import JSON, from_json, media_type, to_json
+from .short_wait import ShortWait
 
 PROBLEM = "application/problem+json"
 # A refusal of the server has this text within its first `PROBLEM_TYPE_BYTES`.
@@ -41,6 +42,10 @@ class Request:
     def is_live(self) -> bool:
         """Whether the server holds it until something happens."""
         return self.is_claim or "live" in self.query
+
+
+def upload_seconds(body: bytes | None) -> int:
+    return len(body or b"") // SLOWEST_UPLOAD_BYTES
 
 
 def json_request(method: str, path: str, value: object, bearer: str | None = None) -> Request:
@@ -81,6 +86,8 @@ class Prepared(NamedTuple):
     headers: dict[str, str]
     body: bytes | None
     timeout: float
+    # Only a request that is safe to repeat has one.
+    short_wait: ShortWait | None = None
 
 
 class OpenResponse(Protocol):

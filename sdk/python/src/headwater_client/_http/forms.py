@@ -49,6 +49,12 @@ def has_form(request: Request, response: Response) -> bool:
     return any(fits(response) for fits in forms) and not _contradicts(route, request, response)
 
 
+def is_stream_read(request: Request) -> bool:
+    """Whether the package reads a stream, or one of its resources."""
+    is_read = request.method in ("GET", "HEAD") and not request.is_raw
+    return is_read and _without_names(request.path).startswith("stream")
+
+
 def foreign_error(response: Response) -> HeadwaterError:
     code = response.error_code()
     return foreign(f"the server's refusal {code}" if code else _type_of(response), response.status)

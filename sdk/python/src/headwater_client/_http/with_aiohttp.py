@@ -4,14 +4,15 @@ import asyncio
 import math
 import re
 from collections.abc import AsyncGenerator, Mapping
-from contextlib import suppress
+from contextlib import nullcontext, suppress
 
 import aiohttp
 from aiohttp.abc import AbstractResolver
 from yarl import URL
 
-from .._errors import incomplete
-from . import MAX_CONNECT_SECONDS, SLOWEST_UPLOAD_BYTES, OpenResponse, Prepared, Response
+from .._errors import HeadwaterError, incomplete
+from . import MAX_CONNECT_SECONDS, OpenResponse, Prepared, Response, upload_seconds
+from .connector import Connector, reached_addresses
 from .network import Network
 
 NETWORK_ERRORS = (
@@ -42,14 +43,16 @@ class AiohttpTransport:
         if not isinstance(source, Network):
             self._http = source
             return
+        connector = Connector(resolver)
         self._http = aiohttp.ClientSession(
-            # With a limit, followers that long-poll would block writers.
-            connector=aiohttp.TCPConnector(limit=0, resolver=resolver),
+            connector=connector,
             # Callers with different credentials share the session.
             cookie_jar=aiohttp.DummyCookieJar(),
             headers={"User-Agent": USER_AGENT},
         )
-        self._lifetime = _keep_open(self._http, set() if open_sessions is None else open_sessions)
+        self._lifetime = _keep_open(
+            self._http, connector.addresses, set() if open_sessions is None else open_sessions
+        )
         with suppress(StopIteration):
             self._lifetime.asend(None).send(None)
 
@@ -88,10 +91,18 @@ class AiohttpTransport:
             allow_redirects=False,
             raise_for_status=False,
         )
-        # aiohttp has no timeout while it sends.
-        if upload_seconds := len(request.body or b"") // SLOWEST_UPLOAD_BYTES:
-            return await asyncio.wait_for(starting, seconds + upload_seconds)
-        return await starting
+        reached: list[str] = []
+        reached_addresses.set(reached)
+        try:
+            with request.short_wait or nullcontext():
+                # aiohttp has no timeout while it sends.
+                if extra_seconds := upload_seconds(request.body):
+                    return await asyncio.wait_for(starting, seconds + extra_seconds)
+                return await starting
+        except (HeadwaterError, asyncio.TimeoutError):
+            if reached and isinstance(connector := self._http.connector, Connector):
+                connector.avoid(reached[-1])
+            raise
 
 
 class _OpenResponse(OpenResponse):
@@ -111,7 +122,7 @@ class _OpenResponse(OpenResponse):
 
 
 async def _keep_open(
-    http: aiohttp.ClientSession, open_sessions: set[object]
+    http: aiohttp.ClientSession, resolver: AbstractResolver, open_sessions: set[object]
 ) -> AsyncGenerator[None, None]:
     """Closes the session of a client that is left open.
 
@@ -122,6 +133,7 @@ async def _keep_open(
         yield
     finally:
         await http.close()
+        await resolver.close()
         open_sessions.discard(http)
 
 

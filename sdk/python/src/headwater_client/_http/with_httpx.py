@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import sys
 from collections.abc import Iterator, Mapping
-from contextlib import contextmanager
+from contextlib import contextmanager, nullcontext
 from typing import TYPE_CHECKING, TypeGuard
 
 from .._errors import incomplete
@@ -26,17 +26,24 @@ class HttpxTransport:
 
     async def send(self, request: Prepared) -> Response:
         with network_errors():
-            response = await self._http.send(build(self._http, request), follow_redirects=False)
-        return Response(response.status_code, response.headers, response.content)
+            response = await self._start(request)
+            try:
+                return Response(response.status_code, response.headers, await response.aread())
+            except BaseException:
+                await response.aclose()
+                raise
 
     async def open(self, request: Prepared) -> _OpenResponse:
         with network_errors():
-            built = build(self._http, request)
-            response = await self._http.send(built, stream=True, follow_redirects=False)
-        return _OpenResponse(response, self._closing)
+            return _OpenResponse(await self._start(request), self._closing)
 
     async def close(self) -> None:
         await asyncio.gather(*self._closing, return_exceptions=True)
+
+    async def _start(self, request: Prepared) -> httpx.Response:
+        built = build(self._http, request)
+        with request.short_wait or nullcontext():
+            return await self._http.send(built, stream=True, follow_redirects=False)
 
 
 class _OpenResponse(OpenResponse):
@@ -80,7 +87,7 @@ def pool_size(http: object) -> float:
 
 
 def build(http: httpx.Client | httpx.AsyncClient, request: Prepared) -> httpx.Request:
-    method, url, headers, body, seconds = request
+    method, url, headers, body, seconds, _ = request
     # To connect, read, write, and wait for the pool. Each library takes only its own `Timeout`.
     timeouts = min(seconds, MAX_CONNECT_SECONDS), seconds, seconds, seconds
     return http.build_request(method, url, headers=headers, content=body, timeout=timeouts)

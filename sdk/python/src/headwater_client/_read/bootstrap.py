@@ -48,10 +48,10 @@ class OpenBootstrap:
 
     @classmethod
     async def open(
-        cls, session: Session, address: Address, pin: Pin, skip_gaps: bool
+        cls, session: Session, address: Address, pin: Pin, skip_gaps: bool, retried_until: float
     ) -> "OpenBootstrap":
         """One attempt."""
-        response = await session.open(bootstrap_request(address), pin)
+        response = await session.open(bootstrap_request(address), pin, retried_until)
         return await cls.of_response(session, address, pin, skip_gaps, response)
 
     @classmethod
@@ -86,7 +86,7 @@ class OpenBootstrap:
                     raise
             self._is_cut = True
             self._response.close()
-        return await self._session.retry(self._next_in_page) if self._lacks_messages() else []
+        return await self._session.retry_read(self._next_in_page) if self._lacks_messages() else []
 
     async def next_in_response(self) -> list[Any]:
         """Like `next_messages`, but raises if the response is cut."""
@@ -115,10 +115,10 @@ class OpenBootstrap:
     def _lacks_messages(self) -> bool:
         return self._position < int(self.offset)
 
-    async def _next_in_page(self) -> list[Any]:
+    async def _next_in_page(self, retried_until: float) -> list[Any]:
         query = {"offset": self.position}
         request = Request("GET", self._address.path, query, {"Accept": FRAMES})
-        response = await self._session.send(request, self._pin)
+        response = await self._session.send(request, self._pin, retried_until)
         self._frames, end = [], self._position
         for frame in FrameParser().feed(response.body):
             if end >= int(self.offset):

@@ -57,7 +57,7 @@ class BootstrapReader:
 
     async def _begin(self) -> Batch:
         """The batch with the snapshot."""
-        bootstrap = await self._session.retry(self._open, self._retries)
+        bootstrap = await self._session.retry_read(self._open, self._retries)
         self._bootstrap, self._scheduler = bootstrap, self._session.scheduler
         gap = self._missed_part_of(bootstrap.gap)
         if gap and not self._skip_gaps:
@@ -65,13 +65,13 @@ class BootstrapReader:
         batch = self._batch_of(bootstrap, bootstrap.take_received())
         return replace(batch, snapshot=bootstrap.snapshot, gap=gap)
 
-    async def _open(self) -> OpenBootstrap:
+    async def _open(self, retried_until: float) -> OpenBootstrap:
         source = self._session, self._address, self._pin
         if opened := self._opened:
             self._opened = None
             with suppress(HeadwaterError):
                 return await OpenBootstrap.of_response(*source, skip_gaps=True, response=opened)
-        return await OpenBootstrap.open(*source, skip_gaps=True)
+        return await OpenBootstrap.open(*source, skip_gaps=True, retried_until=retried_until)
 
     async def _from_bootstrap(self) -> Batch | None:
         """None once the response has ended or was cut. A `Reader` then continues."""

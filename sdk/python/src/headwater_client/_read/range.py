@@ -139,14 +139,14 @@ class RangeReader:
         session = self._endpoint.session
         request = page_request(self._endpoint.address, query, self._times)
 
-        async def attempt() -> tuple[_Page, Response]:
-            response = await session.send(request, self._endpoint.pin)
+        async def attempt(retried_until: float) -> tuple[_Page, Response]:
+            response = await session.send(request, self._endpoint.pin, retried_until)
             batch = parse_page(response, "", self._times)
             if batch.record is None:
                 raise _foreign("has no Stream-Record-Next", response)
             return _Page(batch, batch.record, batch.record + len(batch.messages)), response
 
-        return await session.retry(attempt)
+        return await session.retry_read(attempt)
 
 
 def _whole_number(name: str, value: int) -> int:

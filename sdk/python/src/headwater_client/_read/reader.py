@@ -91,7 +91,7 @@ class Reader:
             follower = self._joined[1]
             if not (batch := await follower.next_batch(scheduler)):
                 self._joined, self._waits = None, not follower.was_slow
-        batch = batch or await self._session.retry(self._own_batch, self._retries)
+        batch = batch or await self._session.retry_read(self._own_batch, self._retries)
         self._position, self._waits = {"offset": batch.offset}, batch.up_to_date
         self._next_record = None if batch.record is None else batch.record + len(batch.messages)
         return batch
@@ -113,15 +113,15 @@ class Reader:
         connection = session.part(SharedReads).join(self._address.bucket, follower)
         return (connection, follower) if connection else None
 
-    async def _own_batch(self) -> Batch:
+    async def _own_batch(self, retried_until: float) -> Batch:
         try:
             if not self._waits:
-                return await self._page(self._position, waits=False)
+                return await self._page(self._position, False, retried_until)
             return await self._live_page()
         except HeadwaterError as error:
             if not (self._skip_gaps and error.code == "OFFSET_TRIMMED"):
                 raise
-        return await self._page({"offset": OLDEST}, waits=False)
+        return await self._page({"offset": OLDEST}, False, retried_until)
 
     async def _live_page(self) -> Batch:
         """Without new messages, it returns after about the time of a long-poll."""
@@ -132,7 +132,7 @@ class Reader:
             if waits or batch.messages or batch.closed or time.monotonic() >= deadline:
                 return batch
 
-    async def _page(self, start: dict[str, str], waits: bool) -> Batch:
+    async def _page(self, start: dict[str, str], waits: bool, retried_until: float = 0) -> Batch:
         request = page_request(self._address, start, self._times)
         if waits:
             request.query["live"] = "long-poll"
@@ -141,7 +141,7 @@ class Reader:
                 request.query["cursor"] = self._cursor
         else:
             request.query["max_bytes"] = str(self._page_bytes)
-        response = await self._session.send(request, self._pin)
+        response = await self._session.send(request, self._pin, retried_until)
         offset = start.get("offset", "")
         try:
             batch = parse_page(response, offset, self._times)

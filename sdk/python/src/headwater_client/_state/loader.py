@@ -69,7 +69,7 @@ class Loader(Generic[State]):
         return kept
 
     async def load(self) -> None:
-        retry = self.endpoint.session.retry
+        retry = self.endpoint.session.retry_read
         if await retry(self._bootstrap, self.retries):
             return
         try:
@@ -138,10 +138,11 @@ class Loader(Generic[State]):
                 if batch.up_to_date or batch.closed:
                     return
 
-    async def _bootstrap(self) -> bool:
+    async def _bootstrap(self, retried_until: float) -> bool:
         """One attempt. False if the snapshot is declined."""
         source = self.endpoint.session, self.endpoint.address, self.endpoint.operation_pin()
-        with closing(await OpenBootstrap.open(*source, skip_gaps=True)) as start:
+        opening = OpenBootstrap.open(*source, skip_gaps=True, retried_until=retried_until)
+        with closing(await opening) as start:
             if start.gap:
                 raise history_lost(
                     self.endpoint.address.full_name, start.gap.to_offset, may_skip=False

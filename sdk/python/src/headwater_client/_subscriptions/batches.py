@@ -196,7 +196,8 @@ class Batches:
         session, address, _, pin = self._stream._endpoint
         start = {"offset": offset, "max_bytes": str(self._page_bytes)}
 
-        async def attempt() -> Page:
-            return Page(await session.send(page_request(address, start, False), pin), offset)
+        async def attempt(retried_until: float) -> Page:
+            request = page_request(address, start, False)
+            return Page(await session.send(request, pin, retried_until), offset)
 
-        return await session.retry(attempt, LIVE)
+        return await session.retry_read(attempt, LIVE)

@@ -36,6 +36,8 @@ class Append:
     numbers_each: bool = False
     # It is the application's, and has no key or condition, so it can be joined with others.
     can_join: bool = False
+    # The result of `end_of_retries` for its call.
+    retried_until: float = 0
     # When the first attempt began.
     sent_at: float | None = None
     # `append-batch` uses a producer number for each message, `/-/append` one for all.
@@ -103,7 +105,7 @@ class Append:
         if not self.is_batch:
             body = json_array(self.messages) if is_json else self.messages[0]
             request = Request("POST", self.address.path, query, headers, body, token=token)
-            response = await session.send(request, self.pin)
+            response = await session.send(request, self.pin, self.retried_until)
             if (offset := response.headers.get("Stream-Next-Offset")) is None:
                 raise of_write(without_offset(response.status))
             self.first_record = number_in(response, "Stream-Record-Start")
@@ -114,7 +116,7 @@ class Append:
         frames = [json_array([each]) for each in self.messages] if is_json else self.messages
         path = f"{self.address.resources}/append-batch"
         request = Request("POST", path, query, headers, join_frames(frames), token=token)
-        results = (await session.send(request, self.pin)).json()
+        results = (await session.send(request, self.pin, self.retried_until)).json()
         for result in results:
             is_stored = self.was_shared and result.get("code") == "PRODUCER_FENCED"
             if "code" in result and not is_stored:
@@ -205,4 +207,9 @@ async def attempt_atomically(session: Session, appends: list[Append]) -> Any:
         headers = address.write_headers({"Content-Type": FRAMES})
         own_token = token if session.credentials.is_per_request else None
         request = Request("POST", path, {}, headers, body, token=own_token)
-        return (await session.send(request)).json()["results"]
+        return (await session.send(request, None, earliest_end(appends))).json()["results"]
+
+
+def earliest_end(appends: list[Append]) -> float:
+    """The `retried_until` of a request that has all these appends."""
+    return min(append.retried_until for append in appends)

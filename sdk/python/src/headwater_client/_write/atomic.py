@@ -3,6 +3,7 @@
 from contextlib import ExitStack
 
 from .._http.retries import Retries
+from .._http.short_wait import end_of_retries
 from .._results import Appended
 from .._session import Session
 from .append import Append, attempt_atomically
@@ -20,6 +21,8 @@ async def store_atomically(
     """
     if len(appends) == 1:
         return [await store(session, appends[0], retries)]
+    for append in appends:
+        append.retried_until = end_of_retries(retries)
     pool = session.state.producers
     with ExitStack() as taken:
         if not appends[0].producer:

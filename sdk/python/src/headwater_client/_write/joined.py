@@ -16,6 +16,8 @@ class JoinedAppend:
 
     def __init__(self, first: Append, calls: int) -> None:
         self.append = Append(first.address, first.content_type, [], Pin())
+        # The first call is the oldest.
+        self.append.retried_until = first.retried_until
         # How many of its calls have not ended.
         self.calls = calls
         self._attempts = 0

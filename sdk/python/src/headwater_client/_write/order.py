@@ -11,6 +11,7 @@ from copy import copy
 
 from .._errors import HeadwaterError
 from .._http.retries import Retries, is_temporary
+from .._http.short_wait import end_of_retries
 from .._results import Appended
 from .._scheduler import Signal
 from .._session import Session
@@ -93,6 +94,8 @@ class _Queue:
 
     async def run(self, call: Call) -> Appended:
         session = self._owner.session
+        retries = Retries(session.single.seconds, since=call.called_at)
+        call.append.retried_until = end_of_retries(retries)
         self._calls[call] = None
         try:
             if self._leader:
@@ -103,7 +106,6 @@ class _Queue:
             else:
                 self._leader = call
             if not call.result:
-                retries = Retries(session.single.seconds, since=call.called_at)
                 await session.retry(lambda: self._lead(call), retries)
         except HeadwaterError as error:
             if error is self._failures.get(call) and not is_temporary(error):

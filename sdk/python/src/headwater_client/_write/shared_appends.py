@@ -13,11 +13,12 @@ from .._address import Address, shared_path
 from .._errors import Cancelled, HeadwaterError, incomplete
 from .._http import Request
 from .._http.retries import Retries, is_temporary
+from .._http.short_wait import end_of_retries
 from .._http.suspensions import Suspensions
 from .._messages import FRAMES, join_frames, to_json
 from .._results import Appended
 from .._session import Session
-from .append import Append
+from .append import Append, earliest_end
 from .spacing import MAX_SECONDS, STALLED_REQUESTS, spacing_seconds
 from .tickets import Ticket, carry
 
@@ -32,6 +33,7 @@ Outcome = Appended | HeadwaterError | None
 async def store(session: Session, append: Append, retries: Retries | None = None) -> Appended:
     """Stores an append once, and waits for no other. It gets a temporary producer if needed."""
     appends, own_producer = session.part(SharedAppends), append.producer
+    append.retried_until = end_of_retries(retries or session.single)
     try:
         return await session.retry(lambda: appends.attempt(append), retries)
     finally:
@@ -245,7 +247,8 @@ class SharedAppends:
         headers = address.write_headers({"Content-Type": FRAMES})
         request = Request("POST", path, {}, headers, body, token=token, is_shared=token is None)
         try:
-            results: list[dict[str, Any]] = (await self._session.send(request)).json()["results"]
+            response = await self._session.send(request, None, earliest_end(appends))
+            results: list[dict[str, Any]] = response.json()["results"]
         except HeadwaterError as error:
             if is_temporary(error) or error.code == "FENCED":
                 raise
