@@ -44,7 +44,7 @@ class Redactions(ClusterTest):
         return store().objects(self.url.rpartition("/")[2])
 
     def test_a_standby_with_warm_caches_masks_its_reads_and_keeps_the_masks_as_the_owner(self):
-        owner, standby = self.pair_with_fast_failover(*FAST_STORE, "--workers", "1")
+        owner, standby = self.pair_with_fast_failover(*FAST_STORE)
         self.fill(owner)
         old = self.expect(200, standby, "HEAD", "/demo/a")["stream-incarnation"]
         live = data(self.follow(standby, "/demo/a", "-1"))

@@ -53,6 +53,8 @@ export interface components {
             record_next?: number;
             /** Format: int64 */
             record_start?: number;
+            /** @description With STREAM_REPLACED: it is still the same stream, but a redaction has changed its messages. */
+            redacted?: boolean;
             retained_offset?: string;
             /**
              * Format: int64
@@ -425,6 +427,12 @@ export interface components {
         NewLinks: {
             streams: string[];
         };
+        NewRedaction: {
+            /** @description The digests of snapshots that stay, although they cover a range. */
+            keep_snapshots?: string[];
+            /** @description The bytes to overwrite with x. Each range lies in one message. */
+            ranges: components["schemas"]["RedactedRange"][];
+        };
         NewSignedLink: {
             /** @description Default: 900. */
             expires_in_seconds?: number | null;
@@ -553,6 +561,8 @@ export interface components {
             producer_expected_seq?: number;
             /** Format: int64 */
             producer_received_seq?: number;
+            /** @description With STREAM_REPLACED: it is still the same stream, but a redaction has changed its messages. */
+            redacted?: boolean;
             /** @description Also in the server's log. */
             request_id?: string;
             retained_offset?: string;
@@ -566,7 +576,7 @@ export interface components {
             status: number;
             /** @description After a split: the store of the cluster to ask. */
             store?: string;
-            /** @description The stream of that append. */
+            /** @description The stream of that append, or the path of the stream whose snapshot blocks a redaction. */
             stream?: string;
             title: string;
             type: string;
@@ -670,6 +680,8 @@ export interface components {
             record_next?: number;
             /** Format: int64 */
             record_start?: number;
+            /** @description With STREAM_REPLACED: it is still the same stream, but a redaction has changed its messages. */
+            redacted?: boolean;
             retained_offset?: string;
             /** @description With `if_no_snapshot`, if it has one. */
             retention_rule?: string;
@@ -698,6 +710,27 @@ export interface components {
             recovered: boolean;
             room?: boolean;
             status: string;
+        };
+        RedactedRange: {
+            /**
+             * Format: int64
+             * @description The number of bytes.
+             */
+            length: number;
+            /**
+             * Format: int64
+             * @description The offset of the first byte.
+             */
+            offset: number;
+        };
+        RedactedStream: {
+            /** @description Its Stream-Incarnation after the redaction. */
+            incarnation: string;
+            path: string;
+        };
+        Redaction: {
+            /** @description Each stream that can read one of the ranges, in the order of the paths. */
+            streams: components["schemas"]["RedactedStream"][];
         };
         Refusals: {
             refusals: components["schemas"]["RefusedRequest"][];
@@ -1213,6 +1246,7 @@ export type MultiRead = components['schemas']['MultiRead'];
 export type MultiReadResults = components['schemas']['MultiReadResults'];
 export type NewKey = components['schemas']['NewKey'];
 export type NewLinks = components['schemas']['NewLinks'];
+export type NewRedaction = components['schemas']['NewRedaction'];
 export type NewSignedLink = components['schemas']['NewSignedLink'];
 export type NewSplit = components['schemas']['NewSplit'];
 export type NewStream = components['schemas']['NewStream'];
@@ -1230,6 +1264,9 @@ export type Quota = components['schemas']['Quota'];
 export type ReadPosition = components['schemas']['ReadPosition'];
 export type ReadResult = components['schemas']['ReadResult'];
 export type Readiness = components['schemas']['Readiness'];
+export type RedactedRange = components['schemas']['RedactedRange'];
+export type RedactedStream = components['schemas']['RedactedStream'];
+export type Redaction = components['schemas']['Redaction'];
 export type Refusals = components['schemas']['Refusals'];
 export type RefusedRequest = components['schemas']['RefusedRequest'];
 export type Release = components['schemas']['Release'];

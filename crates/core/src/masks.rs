@@ -105,7 +105,8 @@ mod tests {
             let range = |(at, len): &(u64, u64)| Offset(*at)..Offset(at + len);
             let ranges: Vec<_> = ranges.iter().map(range).collect();
             let (first, second) = ranges.split_at(ranges.len() / 2);
-            let masks = Masks::from_iter(first.to_vec()).with(&Masks::from_iter(second.to_vec()));
+            let [first, second] = [first, second].map(|it| it.iter().cloned().collect::<Masks>());
+            let masks = first.with(&second);
             prop_assert!(masks.ranges().windows(2).all(|pair| pair[0].end < pair[1].start));
             let is_masked = |at| ranges.iter().any(|range| range.contains(&Offset(at)));
             let expected: Vec<_> =

@@ -442,7 +442,7 @@ fn take_extra(d: &mut Decoder<'_>, stream: &mut Stream) -> Result<Rare, Damaged>
         Ok(())
     })?;
     extra.producers.note_unrecorded(written_at);
-    rare.stream_seq = take_seq(d)?;
+    rare.stream_seq = take_seq(d)?.as_deref().map(Box::from);
     // Epoch and number are those of the producer's last batch.
     let closed_by = d.option("closing producer", take_stamp)?;
     extra.closed_by = closed_by.and_then(|stamp| extra.producers.shared_id(&stamp.id));

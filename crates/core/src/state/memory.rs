@@ -43,7 +43,7 @@ impl Rare {
             None | Some(Properties { is_imported: _, copy_of: _ }) => 0,
         };
         let masks = size_of_val(self.masks.ranges());
-        RARE_BYTES + self.stream_seq.as_ref().map_or(0, Bytes::len) + properties + masks
+        RARE_BYTES + self.stream_seq.as_deref().map_or(0, <[u8]>::len) + properties + masks
     }
 }
 

@@ -84,7 +84,7 @@ pub(crate) struct Rare {
     pub(crate) soft_deleted: bool,
     /// Whether it is soft-deleted because it expired, not because a client deleted it.
     pub(crate) expired: bool,
-    pub(crate) stream_seq: Option<Bytes>,
+    pub(crate) stream_seq: Option<Box<[u8]>>,
     pub(crate) origin: Option<Origin>,
     pub(crate) properties: Option<Arc<Properties>>,
     /// The bytes that no client has appended: the offsets before the start of a copy, and restored
@@ -97,6 +97,9 @@ pub(crate) struct Rare {
     /// The redacted ranges of the bytes that it stores or can read.
     pub(crate) masks: Masks,
 }
+
+// With one more byte, glibc would take 16 more for each fork.
+const _: () = assert!(size_of::<Rare>() <= 120);
 
 impl Next {
     const CLOSED: u64 = !Record::MAX.0;

@@ -201,10 +201,11 @@ impl Append {
 
 /// Checks that `Stream-Seq` is greater than the last one of the stream.
 pub(crate) fn check_order(stream: &Stream, seq: Option<&Bytes>) -> Result<(), Refusal> {
-    let last = stream.rare().and_then(|rare| rare.stream_seq.as_ref());
+    let last = stream.rare().and_then(|rare| rare.stream_seq.as_deref());
     match (seq, last) {
-        (Some(got), Some(last)) if got <= last => {
-            Err(Refusal::StreamSeq { last: last.clone(), got: got.clone(), tail: stream.tail })
+        (Some(got), Some(last)) if **got <= *last => {
+            let last = Bytes::copy_from_slice(last);
+            Err(Refusal::StreamSeq { last, got: got.clone(), tail: stream.tail })
         }
         _ => Ok(()),
     }
@@ -258,8 +259,8 @@ impl State {
         if let Some(stamp) = &appended.producer {
             producer::accept(stream, stamp, appended.at, first);
         }
-        if appended.stream_seq.is_some() {
-            stream.change_rare(|rare| rare.stream_seq.clone_from(&appended.stream_seq));
+        if let Some(seq) = appended.stream_seq.as_deref() {
+            stream.change_rare(|rare| rare.stream_seq = Some(seq.into()));
         }
         if appended.is_restored {
             stream.change_rare(|rare| {

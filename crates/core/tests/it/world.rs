@@ -15,6 +15,7 @@ use headwater_core::entry::{Effects, Entry};
 use headwater_core::ids::{
     BlobId, Lsn, NodeTime, Offset, Record, ShardNo, StreamId, StreamName, WallTime,
 };
+use headwater_core::masks::Masks;
 use headwater_core::multi_append::{self, MultiAppend, MultiDecision};
 use headwater_core::refusal::Refusal;
 use headwater_core::state::{Listings, Names, Now, Origin, State, Stream};
@@ -69,6 +70,7 @@ struct Seen {
     retained: (Offset, bool),
     snapshot: Option<BlobId>,
     expires: bool,
+    masks: Masks,
 }
 
 impl Seen {
@@ -81,6 +83,7 @@ impl Seen {
             retained: (stream.retained(), stream.is_trimmed()),
             snapshot: stream.snapshot().map(|snapshot| snapshot.blob),
             expires: stream.deadline().is_some(),
+            masks: stream.masks(),
         })
     }
 }

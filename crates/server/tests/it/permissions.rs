@@ -76,6 +76,12 @@ fn table() -> BTreeMap<String, [String; 5]> {
     table
 }
 
+/// Whether only the operator may use this resource of a stream. A restore passes the limits of its
+/// bucket, and a redaction reaches forks in any bucket.
+fn is_for_operator(path: &str) -> bool {
+    path.contains("/restore") || path.ends_with("/redactions")
+}
+
 /// All operations that the server describes.
 fn operations(server: &Headwater) -> Vec<Operation> {
     let table = table();
@@ -125,10 +131,7 @@ fn operations(server: &Headwater) -> Vec<Operation> {
             });
             // Only the operator of the server changes the limits of a bucket, or passes them.
             let sets_limits = template.starts_with("/-/limits/") && at > 0;
-            // A redaction can reach forks in any bucket.
-            let is_of_operator =
-                sets_limits || template.contains("/restore") || template.ends_with("/redactions");
-            let about = if is_of_operator { About::Node } else { about };
+            let about = if sets_limits || is_for_operator(template) { About::Node } else { about };
             let (method, path) = (method.to_uppercase(), path.clone());
             all.push(Operation { method, path, needs, about });
         }
@@ -362,7 +365,7 @@ pub(crate) fn check_concealed(server: &Headwater, root: &str, credentials: &[(&s
                 "link" => request(method, format!("{path}?token={token}")),
                 _ => request(method, path).header("Authorization", format!("Bearer {token}")),
             });
-            let needs_operator = path.starts_with("/-/limits/") || path.contains("/restore");
+            let needs_operator = path.starts_with("/-/limits/") || is_for_operator(path);
             let is_of_server = needs_operator && answer.status == 403;
             let refusal = format!("{kind}: {method} {path}: {} {}", answer.status, answer.text());
             assert!(matches!(answer.status, 401 | 404) || is_of_server, "{refusal}");

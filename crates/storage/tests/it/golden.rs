@@ -162,9 +162,14 @@ fn the_writer_writes_version_8_for_a_split() {
 }
 
 #[test]
-fn the_writer_writes_version_9_for_pools_and_alarms_with_and_without_a_split() {
+fn the_writer_writes_version_9_for_pools_alarms_and_redactions() {
     let both = Features::POOLS.with(Features::SPLIT);
-    let all = [("v9", Features::POOLS), ("v9-split", both), ("v9-alarms", Features::ALARMS)];
+    let all = [
+        ("v9", Features::POOLS),
+        ("v9-split", both),
+        ("v9-alarms", Features::ALARMS),
+        ("v9-redactions", Features::REDACTIONS),
+    ];
     for (folder, features) in all {
         assert_is_golden(&example_with(9, features).0, folder);
         let (_, manifest) = load_folder(folder)

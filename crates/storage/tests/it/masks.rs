@@ -72,7 +72,7 @@ fn no_file_range_is_sent_while_a_mask_is_ahead() {
     let options = Options { log_file_bytes: 2 << 20, ..small() };
     let (store, _) = open_with(&MemDisk::new(), 1, options).unwrap();
     let (id, tail) = (stream(1, 1), fill(&store).tail(stream(1, 1)));
-    let masks = Masks::from_iter(Some(Offset(100_000)..Offset(100_001)));
+    let masks: Masks = std::iter::once(Offset(100_000)..Offset(100_001)).collect();
     let has_file_range = |from| {
         let mut reader = store.read(id, None, Offset(from), tail).bytes_only();
         reader.mask(&masks);

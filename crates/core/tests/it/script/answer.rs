@@ -10,7 +10,7 @@ use headwater_core::values::ProducerSeq;
 use crate::world::{Message, Outcome};
 
 /// The words for all receipts, as [`receipt_word`] gives them.
-pub(super) const RECEIPTS: [&str; 11] = [
+pub(super) const RECEIPTS: [&str; 13] = [
     "done",
     "nothing to do",
     "bucket created",
@@ -22,6 +22,8 @@ pub(super) const RECEIPTS: [&str; 11] = [
     "publish repeated",
     "retained",
     "retention repeated",
+    "redacted",
+    "redaction repeated",
 ];
 
 pub(super) fn receipt_word(receipt: &Receipt, wrote: bool) -> &'static str {
@@ -37,7 +39,8 @@ pub(super) fn receipt_word(receipt: &Receipt, wrote: bool) -> &'static str {
         Receipt::Published(_) => "publish repeated",
         Receipt::Retained { .. } if wrote => "retained",
         Receipt::Retained { .. } => "retention repeated",
-        Receipt::Redacted(_) => unreachable!("no script redacts"),
+        Receipt::Redacted(_) if wrote => "redacted",
+        Receipt::Redacted(_) => "redaction repeated",
     }
 }
 
@@ -62,7 +65,12 @@ fn receipt(receipt: &Receipt, word: &str) -> String {
             published.retained.0
         ),
         Receipt::Retained { retained } => format!("{word} retained={}", retained.0),
-        Receipt::Redacted(_) => unreachable!("no script redacts"),
+        Receipt::Redacted(streams) => {
+            let revised = streams.iter().map(|(name, it)| (name.key(), it.revision.number()));
+            let mut words: Vec<_> = revised.map(|(name, no)| format!("{name}={no}")).collect();
+            words.sort();
+            format!("{word} {}", words.join(" "))
+        }
     }
 }
 

@@ -21,6 +21,7 @@ use headwater_core::stream::create::{Create, Demands, NewStream};
 use headwater_core::stream::fork::{Anchor, Fork};
 use headwater_core::stream::idle_producers::Forgettable;
 use headwater_core::stream::read::Start;
+use headwater_core::stream::redact::Redact;
 use headwater_core::stream::retention::Retain;
 use headwater_core::stream::snapshot::Publish;
 use headwater_core::values::PRODUCER_LIMIT_LOW;
@@ -102,6 +103,7 @@ impl Session {
             "read" => self.read(&mut words),
             "snapshot" | "delete-snapshot" => self.snapshot(verb, &mut words),
             "forks" => self.forks(&words.stream()),
+            "masks" => self.masks(&words.stream()),
             "join" | "leave" => self.live_reader(verb == "join", words.next()),
             "remove" => format!("removed {}", self.world.remove_all()),
             "restart" => {
@@ -178,6 +180,7 @@ impl Session {
                 discarded_until: None,
                 conditions: Conditions::default(),
             }),
+            "redact" => Command::Redact(Box::new(self.redact(words))),
             "attrs" => {
                 let name = words.stream();
                 let json = words.take("json").filter(|json| *json != "{}");
@@ -316,6 +319,33 @@ impl Session {
     }
 
     /// `match=` takes a text as it is, `match-body=` the digest of such a body without a type.
+    /// `at=` and `length=` are the range, and `keep=` is the body of a snapshot that stays.
+    fn redact(&mut self, words: &mut Words<'_>) -> Redact {
+        let (name, content) = (words.stream(), Redact::empty_content());
+        let start = Offset(words.number("at").expect(words.place));
+        let end = start.plus(words.number("length").expect(words.place));
+        let kept = words.take("keep").map(|body| digest(&ContentType::default(), body.as_bytes()));
+        self.next_blob += 1;
+        let empty =
+            StoredBlob { blob: BlobId(self.next_blob), len: 0, digest: digest(&content, b"") };
+        Redact {
+            incarnation: Incarnation::original(self.world.stream(&name).expect(words.place).id),
+            name,
+            ranges: std::iter::once(start..end).collect(),
+            keep_snapshots: kept.into_iter().collect(),
+            is_allowed: true,
+            empty_snapshot: Some(empty),
+        }
+    }
+
+    /// The masks of a stream, even of a deleted one.
+    fn masks(&self, name: &StreamName) -> String {
+        let stream = self.world.stream(name).unwrap();
+        let masks = stream.masks();
+        let ranges: Vec<_> = masks.ranges().iter().map(|it| it.start.0..it.end.0).collect();
+        format!("revision={} masks={ranges:?}", stream.revision().number())
+    }
+
     fn publish(&mut self, words: &mut Words<'_>) -> Publish {
         let name = words.stream();
         let content = words.content().unwrap_or_default();

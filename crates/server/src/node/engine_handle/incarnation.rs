@@ -35,12 +35,13 @@ impl EngineHandle {
             query::refuse_presence(query)?;
         }
         let Some(text) = h::requested_incarnation(query, &head.headers)? else { return Ok(None) };
-        let named = incarnation::parse(&text, self.salt())?;
-        let Via::Local(local) = &self.0 else { return Ok(Some(named)) };
-        match local.engine.peek(name) {
-            Some(it) if !it.is_deleted && named.leads_to(it.incarnation()) => Ok(Some(named)),
-            _ => Err(Refusal::StreamReplaced),
-        }
+        let parse = || incarnation::parse(&text, self.salt());
+        let Via::Local(local) = &self.0 else { return Ok(Some(parse()?)) };
+        let live = local.engine.peek(name).filter(|it| !it.is_deleted);
+        let present = live.ok_or(Refusal::StreamReplaced)?.incarnation();
+        // The comparison is faster than parsing.
+        let named = Some(if self.incarnation(present).matches(&text) { present } else { parse()? });
+        check_any_revision(named, present).map(|()| named)
     }
 
     /// The response if [`Self::check_stream_request`] fails. A missing stream is not replaced.
