@@ -114,7 +114,8 @@ fn the_tested_writes_are_all_routes_that_write_to_a_stream() {
         routes.extend(served.map(|method| (method, resource)));
     }
     let tested = CREATES.iter().chain(&CHANGES).map(|write| (write.method, write.resource));
-    let refused_with_any_lease = [("DELETE", "/snapshot/{offset}"), ("POST", "/restore/appends")];
+    let refused_with_any_lease =
+        [("DELETE", "/snapshot/{offset}"), ("POST", "/restore/appends"), ("POST", "/redactions")];
     assert_eq!(routes, tested.chain(refused_with_any_lease).collect());
 }
 
