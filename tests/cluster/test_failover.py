@@ -1,11 +1,29 @@
 """When ownership moves. The simulator checks the waits; these tests check the server's events."""
 
+import re
 
-from tests.cluster.nodes import is_ready, metric, paused, readiness, wait_for_log, wait_until
+from tests.cluster.nodes import (
+    is_ready,
+    metric,
+    pause,
+    paused,
+    readiness,
+    wait_for_log,
+    wait_until,
+)
 from tests.cluster.relay import RecordingRelay
 from tests.cluster.uplinks import STREAM, ClusterTest, data, wait_for_uplinks, workers
 
 FAST = ("--takeover-after", "2s")
+DEFAULT_MS = 8_000
+DEFAULT = ("--takeover-after", f"{DEFAULT_MS}ms")
+
+
+def silence_ms(node):
+    """Waits until `node` has taken over. Returns for how long the store had shown it no write."""
+    wait_until("the failover", lambda: is_ready(node))
+    wait_for_log(node, "the owner is silent")
+    return int(re.findall(r"silent_ms\D+(\d+)", node.log())[-1])
 
 
 class Failover(ClusterTest):
@@ -78,3 +96,43 @@ class Failover(ClusterTest):
         self.assertEqual(owner.stop(), 0)
         wait_for_log(newer, "names this node")
         self.assertNotIn("names this node", older.log() + stopping.log())
+
+
+class MissedPings(ClusterTest):
+    def test_a_paused_owner_is_replaced_before_the_ordinary_limit(self):
+        store = self.gateway()
+        owners = [self.node("node0", *DEFAULT, gateway=store)]
+        self.expect(201, owners[0], "PUT", STREAM, b"")
+
+        def heartbeats():
+            return sum(method == "PUT" and "/node/" in path for method, path, _ in store.requests)
+
+        def is_replaced_early():
+            owner, standby = owners[-1], self.node(f"node{len(owners)}", *DEFAULT, gateway=store)
+            wait_for_uplinks(standby)
+            before = heartbeats()
+            wait_until("a heartbeat with the shorter interval", lambda: heartbeats() > before + 1)
+            self.expect(204, standby, "POST", STREAM, b"x")
+            pause(owner)
+            owners.append(standby)
+            return silence_ms(standby) < DEFAULT_MS
+
+        # On a busy machine, slow requests to the store can extend the limit up to the ordinary one.
+        wait_until("an early failover", is_replaced_early)
+        self.assertEqual(self.expect(200, owners[-1], "GET", STREAM).body, b"x" * len(owners[1:]))
+
+    def test_an_owner_that_was_seen_alive_behind_a_partition_gets_the_ordinary_limit(self):
+        relay = RecordingRelay(self)
+        owner = self.node("owner", *DEFAULT, *relay.flags, port=relay.target)
+        standby = self.node("standby", *DEFAULT)
+        wait_for_uplinks(standby)
+        self.expect(201, standby, "PUT", STREAM, b"kept")
+        relay.is_cut = True
+
+        def is_cut_off():
+            self.expect(200, owner, "HEAD", STREAM)
+            return readiness(standby, "?role=any")["status"] == "owner_unreachable"
+
+        wait_until("the standby is cut off", is_cut_off)
+        pause(owner)
+        self.assertGreaterEqual(silence_ms(standby), DEFAULT_MS)

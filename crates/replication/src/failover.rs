@@ -4,7 +4,7 @@
 //! | rule | runs on | decides |
 //! | --- | --- | --- |
 //! | [`Silence`] | a standby | whether the owner has stopped writing to the store |
-//! | [`Contact`] | a standby | whether it has lost its uplink, is cut off, and is ready |
+//! | [`Contact`] | a standby | what its uplinks say, and whether it is cut off or ready |
 //! | [`Turn`] | a standby | how long it leaves a free store to other standbys |
 //! | [`FullDisk`] | a standby | whether it replaces an owner whose disk is full |
 //! | [`Poll`] | a standby | whether it claims the store, by these two rules and its own disk |
@@ -15,6 +15,7 @@
 mod contact;
 mod full_disk;
 mod isolation;
+mod pings;
 mod poll;
 mod silence;
 mod turn;
@@ -22,6 +23,7 @@ mod turn;
 pub use contact::Contact;
 pub use full_disk::FullDisk;
 pub use isolation::{Arrivals, GiveUps, Isolation, Remedy, Standbys};
+pub use pings::{FrameReports, Ticks, UplinkSign};
 pub use poll::{DiskCheck, Occasion, Poll, Room};
 pub use silence::Silence;
 pub use turn::{Preparedness, Turn, Vacancy};

@@ -21,7 +21,7 @@ use crate::claim::{self, Claim};
 use crate::client::Client;
 use crate::clock::millis;
 use crate::copies::Copies;
-use crate::failover::Silence;
+use crate::failover::{Silence, UplinkSign};
 use crate::layout::{Heartbeat, LogName, Mode, TailLog, Version};
 use crate::owner::{InheritedTime, Owner};
 use crate::position::Position;
@@ -89,9 +89,14 @@ impl Standby {
         self.heartbeat
     }
 
-    /// See [`Silence::set_uplink_lost`].
-    pub fn set_uplink_lost(&mut self, is_lost: bool) {
-        self.silence.set_uplink_lost(is_lost);
+    /// See [`Silence::set_uplink_sign`].
+    pub fn set_uplink_sign(&mut self, sign: UplinkSign) {
+        self.silence.set_uplink_sign(sign);
+    }
+
+    /// See [`Silence::heeds_pings`].
+    pub fn heeds_pings(&self) -> bool {
+        self.silence.heeds_pings()
     }
 
     /// Reads the newest version and the heartbeat. To be called at each
@@ -134,10 +139,11 @@ impl Standby {
         let suspected = epoch(self.newest());
         if self.silence.is_too_long() {
             // The store may have lost the version that this node has been watching.
-            self.set_newest(versions::newest(&self.client)?)?;
+            self.set_newest(versions::newest_with_hint(&self.client, self.newest())?)?;
             if !self.should_take_over() {
                 return Ok(None);
             }
+            self.silence.log_failover();
         }
         // The old owner may create a version after the seal. Its content is still true.
         while epoch(self.newest()) == suspected {
@@ -159,7 +165,9 @@ impl Standby {
 
         let mut must_wait = false;
         if let Some(last) = version.tail.last_mut() {
-            let tail::Seal { slot, is_clean } = tail::seal(&self.client, *last)?;
+            // The silence forgets the end of the log with each new version, so it is of this log.
+            let rest = tail::skip_to(&self.client, *last, self.silence.log_end())?;
+            let tail::Seal { slot, is_clean } = tail::seal(&self.client, rest)?;
             (last.end, must_wait) = (Some(slot), !is_clean);
         }
         version.tail.retain(|log| log.end != Some(log.first));

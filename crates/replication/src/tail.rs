@@ -133,6 +133,16 @@ pub(crate) fn apparent_end(client: &Client, log: TailLog) -> Result<u64> {
     })
 }
 
+/// The part of `log` in which a search for its end has to look. `seen_end` is an earlier result of
+/// [`apparent_end`] for this log. It counts only if the store still has the slot before it, so
+/// that the search finds the same end with it and without it.
+pub(crate) fn skip_to(client: &Client, log: TailLog, seen_end: Option<u64>) -> Result<TailLog> {
+    match seen_end.filter(|end| *end > log.first) {
+        Some(first) if is_intact(client, log.name, first - 1)? => Ok(TailLog { first, ..log }),
+        _ => Ok(log),
+    }
+}
+
 /// The slots of `log`, with the replaced ones before them that are not deleted yet. A deleted or
 /// damaged slot may hide further ones.
 pub(crate) fn kept_slots(client: &Client, log: TailLog) -> Result<Range<u64>> {

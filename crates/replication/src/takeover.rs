@@ -13,6 +13,7 @@ use headwater_format::disk::Disk;
 use headwater_format::error::{Error, Kind, Result};
 
 use crate::client::Client;
+use crate::failover::UplinkSign;
 use crate::layout::Version;
 use crate::owner::{Owner, Recovery};
 use crate::standby::Standby;
@@ -43,9 +44,14 @@ pub trait Candidate {
     /// Called before each pause of a standby, with the version that names the owner.
     fn stand_by(&mut self, newest: Option<&Version>);
 
-    /// Waits until the next poll. A node with an uplink also tells `standby` whether it is lost.
-    fn pause(&mut self, standby: &mut Standby) {
+    /// Waits until the next poll.
+    fn pause(&mut self, standby: &Standby) {
         standby.client().clock().sleep(standby.client().settings().poll_interval());
+    }
+
+    /// What the uplinks of this node say about the owner that `standby` knows.
+    fn uplink_sign(&self, _standby: &Standby) -> UplinkSign {
+        UplinkSign::Unknown
     }
 
     /// Begins to call [`Owner::heartbeat`] and [`Owner::renew_lease`] regularly.
@@ -107,7 +113,9 @@ fn claim<C: Candidate>(
         }
         candidate.stand_by(standby.newest());
         candidate.pause(standby);
+        standby.set_uplink_sign(candidate.uplink_sign(standby));
         unless_temporary(candidate, standby.poll())?;
+        standby.set_uplink_sign(candidate.uplink_sign(standby));
     }
     Ok(None)
 }

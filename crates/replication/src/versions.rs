@@ -40,7 +40,16 @@ pub(crate) fn newest_from(client: &Client, first: u64) -> Result<Option<Version>
 /// Also `Corrupt` if the store has lost all versions, or all of its last owner, but has other
 /// objects of them.
 pub(crate) fn newest(client: &Client) -> Result<Option<Version>> {
-    let newest = newest_remaining(client)?;
+    newest_with_hint(client, None)
+}
+
+/// Like [`newest`]. `hint` is the newest version that GETs have just found. If the store still has
+/// it, the search from version 0 is left out. The listings are not, since they find lost versions.
+pub(crate) fn newest_with_hint(client: &Client, hint: Option<&Version>) -> Result<Option<Version>> {
+    let newest = match hint {
+        Some(hint) if is_stored(client, hint)? => last_listed(client, Some(hint.clone()))?,
+        _ => newest_remaining(client)?,
+    };
     // The source of a split writes a body and a heartbeat before their version.
     if newest.as_ref().is_some_and(|it| it.awaited_source().is_some()) {
         return Ok(newest);
@@ -97,7 +106,11 @@ pub(crate) fn later_epoch(client: &Client, epoch: u64) -> Result<Option<u64>> {
 /// Listings may be late, so they only guard against versions that somebody has deleted. An old
 /// version must not be taken for the newest one then.
 pub(crate) fn newest_remaining(client: &Client) -> Result<Option<Version>> {
-    let mut newest = newest_from(client, 0)?;
+    last_listed(client, newest_from(client, 0)?)
+}
+
+/// The last version that listings show after `newest`, or else that one.
+fn last_listed(client: &Client, mut newest: Option<Version>) -> Result<Option<Version>> {
     while let Some(later) = later_version(client, newest.as_ref())? {
         newest = Some(later);
     }

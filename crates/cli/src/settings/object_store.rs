@@ -59,8 +59,9 @@ pub(super) struct ObjectStoreArgs {
     )]
     store_delete_after: DurationArg,
 
-    /// How long the owner's heartbeat may be missing before a standby takes over. Use the same
-    /// value on all nodes.
+    /// How long the owner's heartbeat may be missing before a standby takes over. Up to 8s, a
+    /// standby takes over after about 3 s if the owner misses its pings too. Use the same value on
+    /// all nodes.
     #[arg(
         long, env = "HEADWATER_TAKEOVER_AFTER", value_name = "DURATION",
         default_value_t = DurationArg(ObjectStore::default().takeover_after), help_heading = STORE

@@ -6,6 +6,7 @@
 
 use std::time::Duration;
 
+use super::pings::{Pings, Ticks, UplinkSign};
 use crate::layout::Heartbeat;
 use crate::settings::Settings;
 
@@ -25,7 +26,8 @@ const SIGN_LASTS: Duration = Duration::from_secs(10);
 /// For how long the owner's answer that its disk is full counts.
 const FULL_ANSWER_LASTS: Duration = Duration::from_secs(5);
 
-/// How often a standby reads the store after it has lost its uplink, and after the owner's `Bye`.
+/// How often a standby reads the store while its uplink is lost or quiet, and after the owner's
+/// `Bye`.
 const POLL_AFTER_LOSS: Duration = Duration::from_millis(100);
 const POLL_AFTER_BYE: Duration = Duration::from_millis(50);
 
@@ -43,6 +45,7 @@ struct OfEpoch {
     epoch: u64,
     bye: Option<Bye>,
     uplink_ended_at: Option<Duration>,
+    pings: Pings,
     /// Whether a connection was refused since the last answer.
     has_refused: bool,
     /// The count of the last heartbeat, and when the first one of the serving owner was read.
@@ -83,10 +86,26 @@ impl Contact {
         }
     }
 
+    /// Records that an uplink has received a frame of any kind. Unlike an answer, a frame also
+    /// comes from an owner whose lease has lapsed because the store is slow.
+    pub fn note_frame(&mut self, epoch: u64) {
+        if let Some(owner) = self.owner_of(epoch) {
+            owner.pings.note_frame();
+        }
+    }
+
+    /// Records that the uplink with these `ticks` sends a ping.
+    pub fn note_tick(&mut self, epoch: u64, ticks: &mut Ticks) {
+        if let Some(owner) = self.owner_of(epoch) {
+            owner.pings.note_tick(ticks);
+        }
+    }
+
     /// Records the end of an uplink.
     pub fn note_uplink_end(&mut self, now: Duration, epoch: u64) {
         if let Some(owner) = self.owner_of(epoch) {
             owner.uplink_ended_at = Some(now);
+            owner.pings.note_uplink_end();
         }
     }
 
@@ -145,23 +164,27 @@ impl Contact {
         !is_within(self.answered_at, CHECK_AFTER, now)
     }
 
-    /// Whether an uplink of `epoch` has just ended without `Bye`, and the owner refuses a new one.
-    /// A firewall can cause that too, so it only shortens the limit of [`super::Silence`].
-    pub fn has_lost_uplink(&self, now: Duration, epoch: u64) -> bool {
+    /// What the uplinks say about the owner of `epoch`. A firewall can cause each bad sign too, so
+    /// such a sign only shortens the limit of [`super::Silence`].
+    pub fn uplink_sign(&self, now: Duration, epoch: u64) -> UplinkSign {
         let owner = &self.owner;
-        owner.epoch == epoch
-            && owner.bye.is_none()
-            && owner.has_refused
-            && is_within(owner.uplink_ended_at, SIGN_LASTS, now)
+        if owner.epoch != epoch || owner.bye.is_some() {
+            UplinkSign::Unknown
+        } else if owner.has_refused && is_within(owner.uplink_ended_at, SIGN_LASTS, now) {
+            UplinkSign::Lost
+        } else {
+            owner.pings.sign()
+        }
     }
 
-    /// The pause before the next read of the store.
-    pub fn poll_interval(&self, now: Duration, settings: &Settings) -> Duration {
+    /// The pause before the next read of the store. See [`super::Silence::heeds_pings`].
+    pub fn poll_interval(&self, now: Duration, settings: &Settings, heeds_pings: bool) -> Duration {
         let usual = settings.poll_interval();
         let bye_at = self.owner.bye.filter(|bye| !bye.names_another).map(|bye| bye.at);
+        let sign = self.uplink_sign(now, self.owner.epoch);
         if is_within(bye_at, SIGN_LASTS, now) {
             usual.min(POLL_AFTER_BYE)
-        } else if self.has_lost_uplink(now, self.owner.epoch) {
+        } else if sign == UplinkSign::Lost || (heeds_pings && sign.misses_pings()) {
             usual.min(POLL_AFTER_LOSS)
         } else {
             usual
@@ -275,17 +298,33 @@ mod tests {
     }
 
     #[test]
+    fn missed_pings_count_only_in_their_epoch_and_before_a_bye() {
+        let (mut contact, mut ticks) = (connected(), Ticks::default());
+        contact.note_frame(1);
+        (0..6).for_each(|_| contact.note_tick(1, &mut ticks));
+        assert_eq!(contact.uplink_sign(at(13), 1), UplinkSign::Silent);
+        assert_eq!(contact.uplink_sign(at(13), 2), UplinkSign::Unknown);
+        let poll_ms = |heeds_pings| {
+            contact.poll_interval(at(13), &Settings::default(), heeds_pings).as_millis()
+        };
+        assert_eq!([true, false].map(poll_ms), [100, 500]);
+        contact.note_bye(at(13), 1, false);
+        assert_eq!(contact.uplink_sign(at(13), 1), UplinkSign::Unknown);
+    }
+
+    #[test]
     fn an_uplink_is_lost_only_after_a_refusal_without_bye_and_in_its_epoch() {
         let mut contact = connected();
+        let is_lost = |it: &Contact, now, epoch| it.uplink_sign(at(now), epoch) == UplinkSign::Lost;
         contact.note_uplink_end(at(10), 1);
-        assert!(!contact.has_lost_uplink(at(11), 1));
+        assert!(!is_lost(&contact, 11, 1));
         contact.note_refusal(1);
-        assert!(contact.has_lost_uplink(at(11), 1) && !contact.has_lost_uplink(at(20), 1));
+        assert!(is_lost(&contact, 11, 1) && !is_lost(&contact, 20, 1));
         let mut replaced = contact;
         replaced.note_refusal(2);
         replaced.note_uplink_end(at(11), 1);
-        assert!(!replaced.has_lost_uplink(at(11), 2));
+        assert!(!is_lost(&replaced, 11, 2));
         contact.note_bye(at(11), 1, false);
-        assert!(!contact.has_lost_uplink(at(11), 1));
+        assert!(!is_lost(&contact, 11, 1));
     }
 }

@@ -9,6 +9,7 @@ mod commits;
 mod compression;
 mod failover_costs;
 mod golden;
+mod known_ends;
 mod point_in_time;
 mod position;
 mod purge;

@@ -322,11 +322,17 @@ impl Cluster {
     }
 
     /// Blocks until the next read of the store is due.
-    pub(crate) fn wait_for_poll(&self, settings: &Settings) {
+    pub(crate) fn wait_for_poll(&self, settings: &Settings, heeds_pings: bool) {
         let (began, mut contact) = (now(), self.contact.lock());
-        while let Some(rest) = (began + contact.poll_interval(now(), settings)).checked_sub(now()) {
+        let due = |contact: &Contact| began + contact.poll_interval(now(), settings, heeds_pings);
+        while let Some(rest) = due(&contact).checked_sub(now()) {
             self.contact_changed.wait_for(&mut contact, rest);
         }
+    }
+
+    /// Records a frame from the owner of `epoch`. That makes no poll due, so it wakes nobody.
+    pub(crate) fn note_frame(&self, epoch: u64) {
+        self.contact.lock().note_frame(epoch);
     }
 
     pub(crate) fn note_owner_reached(&self) {

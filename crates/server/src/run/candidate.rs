@@ -11,7 +11,9 @@ use headwater_engine::Preparedness::Cold;
 use headwater_engine::clock::BootClock;
 use headwater_engine::{OpenError, Prepared, Remote};
 use headwater_format::names::{LOCK, STORE_CACHE};
-use headwater_replication::failover::{DiskCheck, FullDisk, Occasion, Poll, Room, Turn};
+use headwater_replication::failover::{
+    DiskCheck, FullDisk, Occasion, Poll, Room, Turn, UplinkSign,
+};
 use headwater_replication::layout::{Mode, Version};
 use headwater_replication::takeover::{self, Candidate as _};
 use headwater_replication::{Client, Node, Owner, Recovery, Settings, Standby};
@@ -174,6 +176,11 @@ impl<'a> Candidate<'a> {
         DiskCheck { occasion, room }
     }
 
+    /// Whether the last check of the disk has found enough room.
+    fn has_room(&self) -> bool {
+        self.disk.as_ref().is_none_or(|disk| disk.room() == Room::Enough)
+    }
+
     /// Takes the lock that a stop waits for, and says whether this process may still claim.
     fn lock_for_claim(&mut self) -> bool {
         self.guard = Some(self.claiming.lock());
@@ -250,15 +257,20 @@ impl takeover::Candidate for Candidate<'_> {
         }
     }
 
-    fn pause(&mut self, standby: &mut Standby) {
-        self.cluster.wait_for_poll(standby.client().settings());
+    fn pause(&mut self, standby: &Standby) {
+        let heeds_pings = standby.heeds_pings() && self.has_room();
+        self.cluster.wait_for_poll(standby.client().settings(), heeds_pings);
         if let Some(Err(deleted)) = self.disk.as_ref().map(StandbyDisk::check_files) {
             restart::request(&deleted);
         }
-        let is_lost = self.cluster.contact().has_lost_uplink(cluster::now(), epoch(standby));
+    }
+
+    fn uplink_sign(&self, standby: &Standby) -> UplinkSign {
         // A standby with room but without an uplink waits for the ordinary limit, and comes first.
-        let has_room = self.disk.as_ref().is_none_or(|disk| disk.room() == Room::Enough);
-        standby.set_uplink_lost(is_lost && has_room);
+        if !self.has_room() {
+            return UplinkSign::Unknown;
+        }
+        self.cluster.contact().uplink_sign(cluster::now(), epoch(standby))
     }
 
     fn start_heartbeat(&mut self, owner: &Arc<Owner>) -> Result<(), RunError> {

@@ -14,6 +14,7 @@ mod full_disks;
 mod oracle;
 mod owner;
 mod plan;
+mod silences;
 mod standby;
 mod state;
 mod world;
@@ -28,6 +29,7 @@ use crate::world::Report;
 pub const EVENTS: &[&str] = &[
     "claim after a give-up",
     "claim after a lost uplink",
+    "claim after missed pings",
     "claim after silence",
     "claim from a full owner",
     "claim while cold",
@@ -39,7 +41,11 @@ pub const EVENTS: &[&str] = &[
     "drill: full owner",
     "drill: full standby",
     "drill: killed owner",
+    "drill: partition and slow store",
     "drill: rolling restart",
+    "drill: short pauses",
+    "drill: silent owner",
+    "drill: slow store",
     "drill: small disks",
     "drill: unreachable owner",
     "owner fenced",
@@ -70,11 +76,19 @@ pub enum Bug {
     OwnDiskIgnored,
     /// A node that has lost the store replaces a full owner without a pause.
     LossesForgotten,
+    /// A standby claims when the owner misses its pings, although the heartbeat goes on.
+    PingsAloneTakeOver,
+    /// A standby keeps its early limit, although the owner has written while it missed pings.
+    PartitionIgnored,
+    /// A standby ignores the frames of an owner whose lease has lapsed.
+    LapseCountsAsSilence,
+    /// A standby counts the ticks that it has missed while it was paused.
+    OwnPauseCounts,
 }
 
 impl Bug {
     /// All bugs.
-    pub const ALL: [Self; 9] = [
+    pub const ALL: [Self; 13] = [
         Self::ResetAloneTakesOver,
         Self::HealthCheckCountsAsClient,
         Self::NoDoubling,
@@ -84,6 +98,10 @@ impl Bug {
         Self::FullOwnerStays,
         Self::OwnDiskIgnored,
         Self::LossesForgotten,
+        Self::PingsAloneTakeOver,
+        Self::PartitionIgnored,
+        Self::LapseCountsAsSilence,
+        Self::OwnPauseCounts,
     ];
 
     /// It must be detected within this many seeds.

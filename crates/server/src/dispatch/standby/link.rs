@@ -13,6 +13,7 @@ use std::time::Duration;
 use futures_util::StreamExt as _;
 use headwater_core::access::KeyHash;
 use headwater_os::abort::AbortOnPanic;
+use headwater_replication::failover::{FrameReports, Ticks};
 use headwater_uplink::trust::Transport;
 use headwater_uplink::wire::{Accepted, AccessUpdate, Hello, ToStandby, Welcome};
 use headwater_uplink::{
@@ -202,21 +203,30 @@ impl Standby {
     async fn run_uplink(&self, mut open: Open) -> io::Error {
         let Open { client, frames, writer, epoch, root_keys, opened_at } = &mut open;
         let has_received = AtomicBool::new(false);
+        // The welcome was the first frame.
+        self.cluster.note_frame(*epoch);
         let receiving = async {
+            let mut reports = FrameReports::default();
             loop {
                 let frame = frames.next().await.ok_or(io::ErrorKind::UnexpectedEof)??;
                 let message = codec::decode(&frame)?;
+                let now = opened_at.elapsed();
                 has_received.store(true, Ordering::Relaxed);
+                if reports.is_due(now) {
+                    self.cluster.note_frame(*epoch);
+                }
                 if let ToStandby::Bye(_, successor) = message {
                     self.cluster.note_bye(*epoch, successor);
                 }
-                if let Some(update) = client.receive(message, opened_at.elapsed()) {
+                if let Some(update) = client.receive(message, now) {
                     self.apply_access(update, root_keys);
                 }
             }
         };
         let ticking = async {
+            let mut ticks = Ticks::default();
             while client.tick(opened_at.elapsed()) {
+                self.cluster.note(|contact, _| contact.note_tick(*epoch, &mut ticks));
                 if has_received.swap(false, Ordering::Relaxed) && client.is_usable() {
                     self.cluster.note_owner_reached();
                 }

@@ -1,13 +1,13 @@
 //! What must hold under any faults. The times here are those of `docs/reference/take-overs.md`,
 //! not the constants of the rules.
 
-use super::oracle::{OfEpoch, Oracle};
-use super::state::{Clients, Disk, Ms, NEVER, SECOND, ms};
+use super::oracle::{Link, Oracle};
+use super::state::{Clients, Disk, Ms, NEVER, SECOND, Store, ms};
 use super::world::World;
 use crate::oracle::{Check, violation};
 
-/// A standby may take over because of a heartbeat that was late this long before its poll.
-const LATENESS_COUNTS: Ms = 10 * SECOND;
+/// A ping must be unanswered for this long before a standby takes over early.
+const UNANSWERED_MIN: Ms = 2_500;
 
 /// A standby may take over because of a disk that was full this long before its poll.
 const FULL_DISK_COUNTS: Ms = 6 * SECOND;
@@ -16,18 +16,32 @@ const FULL_DISK_COUNTS: Ms = 6 * SECOND;
 const IN_USE_FOR: Ms = 2 * SECOND;
 
 impl World {
-    /// An owner whose heartbeats arrive in time is never replaced, unless it has ended, or its
-    /// disk is full and that of the standby is not.
-    pub(super) fn check_claim(&self, no: usize, epoch: u64, polled_at: Ms) -> Check {
-        let OfEpoch { heartbeat_due, late_at, full_at, .. } = self.oracle.owner;
+    /// An owner that has not ended is replaced only if its disk is full and that of the standby is
+    /// not, or if its heartbeat is missing for as long as the standby's connections to it justify.
+    /// The standby has found the store as in `known`, with a poll that began at `polled_at`.
+    pub(super) fn check_claim(&self, no: usize, known: Store, polled_at: Ms) -> Check {
+        let (node, full_at) = (&self.nodes[no], self.oracle.owner.full_at);
         let is_owner_full = full_at.is_some_and(|at| polled_at <= at + FULL_DISK_COUNTS);
-        if is_owner_full && self.nodes[no].disk != Disk::Full {
+        if known.epoch != self.store.epoch || (is_owner_full && node.disk != Disk::Full) {
             return Ok(());
         }
-        let is_in_time =
-            self.now <= heartbeat_due && late_at.is_none_or(|at| at + LATENESS_COUNTS < polled_at);
-        if epoch == self.store.epoch && is_in_time && self.is_served() {
-            return violation!("node {no} deposes an owner whose heartbeats arrive in time");
+        let Link { unanswered_since, is_refused } = self.oracle.links[no];
+        let takeover_after = ms(node.settings.takeover_after);
+        let misses_pings = unanswered_since.is_some_and(|since| self.now >= since + UNANSWERED_MIN);
+        let limit = match known.heartbeat.map(|heartbeat| heartbeat.interval_ms) {
+            // The time before the poll that has found the claim counts too.
+            None => takeover_after * 3 / 4,
+            Some(interval) if is_refused => interval + (interval / 2).min(300),
+            Some(interval @ ..=1_200) if misses_pings && takeover_after <= 8 * SECOND => {
+                2 * interval
+            }
+            Some(interval) => takeover_after.max(4 * interval),
+        };
+        let missing_for = self.now - known.heartbeat_at;
+        if missing_for < limit {
+            return violation!(
+                "node {no} deposes an owner {missing_for} ms after its heartbeat, not {limit} ms"
+            );
         }
         Ok(())
     }

@@ -1,8 +1,6 @@
 //! What has happened in a simulation, as far as [`super::checks`] need it.
 
-use headwater_replication::layout::Heartbeat;
-
-use super::state::{Ms, SECOND};
+use super::state::Ms;
 
 /// The observations of one simulation.
 pub(super) struct Oracle {
@@ -17,7 +15,17 @@ pub(super) struct Oracle {
     pub(super) owners_tried: usize,
     /// By node: how often it has given up since it had contact with another one.
     pub(super) give_ups: Vec<u32>,
+    /// By node: what its last connections to an owner have shown.
+    pub(super) links: Vec<Link>,
     pub(super) owner: OfEpoch,
+}
+
+#[derive(Debug, Clone, Copy, Default)]
+pub(super) struct Link {
+    /// The first ping since the last answer, if there was one.
+    pub(super) unanswered_since: Option<Ms>,
+    /// Whether a connection was refused since the last answer.
+    pub(super) is_refused: bool,
 }
 
 #[derive(Default)]
@@ -25,10 +33,6 @@ pub(super) struct OfEpoch {
     pub(super) claimed_at: Ms,
     /// The last message of a standby.
     pub(super) reached_at: Option<Ms>,
-    /// The next heartbeat is in time until then.
-    pub(super) heartbeat_due: Ms,
-    /// The arrival of the last heartbeat that was not.
-    pub(super) late_at: Option<Ms>,
     /// The last time at which the owner's disk was full.
     pub(super) full_at: Option<Ms>,
 }
@@ -36,7 +40,9 @@ pub(super) struct OfEpoch {
 impl Oracle {
     pub(super) fn new(nodes: usize) -> Self {
         let (give_ups, owner) = (vec![0; nodes], OfEpoch::default());
-        Self { served_at: 0, written_at: 0, waiting_since: 0, owners_tried: 0, give_ups, owner }
+        let (served_at, written_at, waiting_since, owners_tried) = Default::default();
+        let links = vec![Link::default(); nodes];
+        Self { served_at, written_at, waiting_since, owners_tried, give_ups, links, owner }
     }
 
     /// Records that a fault has begun or ended.
@@ -50,7 +56,7 @@ impl Oracle {
     }
 
     pub(super) fn note_claim(&mut self, now: Ms) {
-        self.owner = OfEpoch { claimed_at: now, heartbeat_due: now + SECOND, ..OfEpoch::default() };
+        self.owner = OfEpoch { claimed_at: now, ..OfEpoch::default() };
         self.owners_tried += 1;
     }
 
@@ -59,14 +65,6 @@ impl Oracle {
     }
 
     pub(super) fn note_answered(&mut self, standby: usize) {
-        self.give_ups[standby] = 0;
-    }
-
-    pub(super) fn note_heartbeat(&mut self, now: Ms, heartbeat: Heartbeat) {
-        if now > self.owner.heartbeat_due {
-            self.owner.late_at = Some(now);
-        }
-        self.owner.heartbeat_due =
-            now + heartbeat.interval_ms + (heartbeat.interval_ms / 2).min(300);
+        (self.give_ups[standby], self.links[standby]) = (0, Link::default());
     }
 }

@@ -24,12 +24,11 @@ impl World {
             }));
         }
         if let Some((_, heartbeat)) = owner.in_flight.take_if(|(at, _)| self.now >= *at) {
-            self.store.heartbeat = Some(heartbeat);
+            (self.store.heartbeat, self.store.heartbeat_at) = (Some(heartbeat), self.now);
             if owner.ending.is_none() {
                 let gap = ms(self.nodes[no].settings.heartbeat_gap());
                 owner.heartbeat_at = owner.heartbeat_at.max(self.now + gap);
             }
-            self.oracle.note_heartbeat(self.now, heartbeat);
             match owner.ending.filter(|_| heartbeat.has_stopped) {
                 Some(Ending::GiveUp(give_ups)) => return Ok(Next::Restart(give_ups)),
                 Some(Ending::Stop) => {
@@ -72,7 +71,7 @@ impl World {
             missing_objects: 0,
         };
         (owner.heartbeats, owner.heartbeat_at) = (owner.heartbeats + 1, self.now + interval_ms);
-        owner.in_flight = Some((self.now + self.request_time(), heartbeat));
+        owner.in_flight = Some((self.now + self.put_time(), heartbeat));
         if self.now >= owner.serves_at {
             self.report(no, owner.epoch, u64::from(has_uplinks));
         }

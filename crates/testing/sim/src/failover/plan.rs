@@ -39,8 +39,10 @@ pub(super) fn run(world: &mut World) -> Check {
     world.heal()?;
     let is_default =
         world.nodes.iter().all(|node| !node.proxies && node.settings == Settings::default());
-    match world.rng.below(8) {
-        _ if !is_default => Ok(()),
+    if !is_default {
+        return Ok(());
+    }
+    match world.rng.below(12) {
         0 => world.drill_killed_owner(),
         1 => world.drill_unreachable_owner(),
         2 => world.drill_cut_off_standby(),
@@ -48,7 +50,11 @@ pub(super) fn run(world: &mut World) -> Check {
         4 => world.drill_full_owner(),
         5 => world.drill_full_standby(),
         6 => world.drill_all_disks_full(),
-        _ => world.drill_small_disks(),
+        7 => world.drill_small_disks(),
+        8 => world.drill_silent_owner(),
+        9 => world.drill_short_pauses(),
+        10 => world.drill_slow_store(),
+        _ => world.drill_partition_and_slow_store(),
     }
 }
 
@@ -62,16 +68,16 @@ impl World {
         self.check_moves(self.store.epoch - epoch, duration)
     }
 
-    fn hold_up_to(&mut self, seconds: u64) -> Check {
+    pub(super) fn hold_up_to(&mut self, seconds: u64) -> Check {
         let duration = self.rng.below(seconds * SECOND);
         self.hold(duration)
     }
 
     /// Ends all faults, and waits until all nodes serve.
-    fn heal(&mut self) -> Check {
+    pub(super) fn heal(&mut self) -> Check {
         self.log(format_args!("all faults end"));
         self.routes.iter_mut().for_each(|routes| routes.fill(Route::Open));
-        (self.clients, self.store_delay) = (Clients::Writers, FAST_STORE);
+        (self.clients, self.store_delay, self.slowness) = (Clients::Writers, FAST_STORE, None);
         for no in 0..self.nodes.len() {
             (self.nodes[no].has_clients, self.nodes[no].paused_until) = (true, 0);
             self.nodes[no].disk = Disk::HasRoom;
@@ -105,7 +111,7 @@ impl World {
     }
 
     /// The owner, or any node.
-    fn victim(&mut self) -> usize {
+    pub(super) fn victim(&mut self) -> usize {
         if self.rng.one_in(2) { self.store.owner } else { self.rng.index(self.nodes.len()) }
     }
 
@@ -205,7 +211,7 @@ impl World {
     }
 
     /// Clients must be served again within `limit`, by the next owner, which then stays.
-    fn expect_successor(&mut self, limit: Ms) -> Check {
+    pub(super) fn expect_successor(&mut self, limit: Ms) -> Check {
         let (began, epoch) = (self.now, self.store.epoch);
         self.wake_all();
         if !self.run_until(limit, |it| it.oracle.served_at > began)? {

@@ -4,7 +4,8 @@
 use std::time::Duration;
 
 use headwater_replication::Lease;
-use headwater_replication::failover::{Arrivals, Contact, FullDisk, Preparedness, Vacancy};
+use headwater_replication::failover::{Arrivals, Contact, FullDisk, Preparedness, Ticks};
+use headwater_replication::failover::{UplinkSign, Vacancy};
 use headwater_uplink::{CONNECT_TIMEOUT, PING_INTERVAL, RETRY_PAUSE, SILENCE_MAX};
 
 use super::Bug;
@@ -25,6 +26,9 @@ impl World {
         if self.now >= *drains_at {
             return Ok(Next::Exit);
         }
+        if standby.uplink.is_some() && self.now >= standby.ticks_at {
+            self.count_tick(standby, contact);
+        }
         if self.now >= standby.sends_at {
             standby.sends_at = self.now + self.send(no, standby, contact);
         }
@@ -37,6 +41,7 @@ impl World {
                 Election::Pausing { .. } => self.begin_poll(no, standby, contact),
                 Election::Polling { began, found, .. } => {
                     self.end_poll(standby, contact, began, found);
+                    self.set_uplink_sign(no, standby, contact);
                     self.decide(no, standby, contact, began, is_stopping)?;
                 }
                 Election::Claiming { .. } if standby.known.epoch == self.store.epoch => {
@@ -51,7 +56,26 @@ impl World {
         }
         self.report(no, 0, u64::from(standby.uplink.is_some() && !contact.is_cut_off()));
         let due = self.election_due(no, standby, contact);
+        let due = if standby.uplink.is_some() { due.min(standby.ticks_at) } else { due };
         Ok(Next::WakeAt(due.min(standby.sends_at).min(standby.asks_at).min(*drains_at)))
+    }
+
+    /// Counts a tick of the uplink, which makes a ping due.
+    fn count_tick(&self, standby: &mut Standby, contact: &mut Contact) {
+        let slept = (self.now - standby.ticks_at) / ms(PING_INTERVAL);
+        let count = if self.has_bug(Bug::OwnPauseCounts) { 1 + slept } else { 1 };
+        for _ in 0..count {
+            contact.note_tick(standby.known.epoch, &mut standby.ticks);
+        }
+        (standby.ticks_at, standby.sends_at) = (self.now + ms(PING_INTERVAL), self.now);
+    }
+
+    fn set_uplink_sign(&self, no: usize, standby: &mut Standby, contact: &Contact) {
+        if self.has_bug(Bug::PartitionIgnored) {
+            standby.silence.set_uplink_sign(UplinkSign::Alive);
+        }
+        let sign = contact.uplink_sign(time(self.now), standby.known.epoch);
+        standby.silence.set_uplink_sign(if self.has_room(no) { sign } else { UplinkSign::Unknown });
     }
 
     fn ask_about_disk(&self, no: usize, standby: &Standby, contact: &mut Contact) {
@@ -84,15 +108,15 @@ impl World {
         let node = &self.nodes[no];
         match standby.election {
             Election::Pausing { since } => {
-                since + ms(contact.poll_interval(time(self.now), &node.settings))
+                let heeds_pings = standby.silence.heeds_pings() && self.has_room(no);
+                since + ms(contact.poll_interval(time(self.now), &node.settings, heeds_pings))
             }
             Election::Polling { until, .. } | Election::Claiming { until } => until,
         }
     }
 
     fn begin_poll(&mut self, no: usize, standby: &mut Standby, contact: &Contact) {
-        let is_lost = contact.has_lost_uplink(time(self.now), standby.known.epoch);
-        standby.silence.set_uplink_lost(is_lost && self.has_room(no));
+        self.set_uplink_sign(no, standby, contact);
         let until = self.now + self.request_time() + self.request_time();
         standby.election = Election::Polling { began: self.now, until, found: self.store };
     }
@@ -106,8 +130,8 @@ impl World {
             silence.note_version();
             (known.heartbeat, *uplink) = (None, None);
         }
-        let ignores_interval =
-            self.has_bug(Bug::OwnLimitOnly) && !contact.has_lost_uplink(now, found.epoch);
+        let ignores_interval = self.has_bug(Bug::OwnLimitOnly)
+            && contact.uplink_sign(now, found.epoch) != UplinkSign::Lost;
         match found.heartbeat.filter(|it| Some(*it) != known.heartbeat) {
             Some(_) if ignores_interval => {
                 silence.note_heartbeat(now, Duration::ZERO);
@@ -134,10 +158,12 @@ impl World {
         let (Store { epoch, heartbeat, has_clean_seal, .. }, now) = (standby.known, time(self.now));
         let has_stopped = heartbeat.is_some_and(|it| it.has_stopped);
         let has_ended = epoch == 0 || has_stopped || self.nodes[no].claimed == Some(epoch);
-        let is_lost = contact.has_lost_uplink(now, epoch);
+        let sign = contact.uplink_sign(now, epoch);
+        let (is_lost, is_silent) = (sign == UplinkSign::Lost, sign == UplinkSign::Silent);
         let is_vacant = has_ended
             || standby.silence.is_too_long()
-            || (is_lost && self.has_bug(Bug::ResetAloneTakesOver));
+            || (is_lost && self.has_bug(Bug::ResetAloneTakesOver))
+            || (is_silent && self.has_bug(Bug::PingsAloneTakeOver));
         let seen = Vacancy {
             epoch,
             is_vacant,
@@ -153,7 +179,8 @@ impl World {
             let events = [
                 (has_stopped && !has_clean_seal, "claim after a give-up"),
                 (is_vacant && !has_ended && is_lost, "claim after a lost uplink"),
-                (is_vacant && !has_ended && !is_lost, "claim after silence"),
+                (is_vacant && !has_ended && is_silent, "claim after missed pings"),
+                (is_vacant && !has_ended && !is_lost && !is_silent, "claim after silence"),
                 (!is_vacant, "claim from a full owner"),
                 (!self.has_room(no), "claim while full"),
                 (is_stopping, "claim while stopping"),
@@ -164,7 +191,9 @@ impl World {
                 ),
             ];
             events.into_iter().filter(|it| it.0).for_each(|(_, event)| self.event(no, event));
-            self.check_claim(no, epoch, began)?;
+            if !has_ended {
+                self.check_claim(no, standby.known, began)?;
+            }
         }
         Ok(())
     }
@@ -176,7 +205,7 @@ impl World {
     fn claim(&mut self, no: usize) -> Owner {
         let epoch = self.store.epoch + 1;
         let wait = if self.store.has_clean_seal { 0 } else { ms(Lease::SUCCESSOR_WAIT) };
-        self.store = Store { epoch, owner: no, ..Store::default() };
+        self.store = Store { epoch, owner: no, heartbeat_at: self.now, ..Store::default() };
         self.nodes[no].claimed = Some(epoch);
         self.log(format_args!("node {no} has claimed"));
         self.oracle.note_claim(self.now);
@@ -213,14 +242,14 @@ impl World {
             self.serving().into_iter().for_each(|owner| owner.arrivals.from_standbys += 1);
             self.oracle.note_reached(self.now);
         }
+        self.oracle.links[no].unanswered_since.get_or_insert(self.now);
         match (route, standby.uplink) {
             (Route::Open, _) => {
-                contact.note_answer(now);
-                self.oracle.note_answered(no);
-                standby.uplink = (!proxies).then_some(Uplink { epoch, answered_at: self.now });
+                self.receive_answer(no, standby, contact);
                 ms(PING_INTERVAL)
             }
             (Route::Reset, None) => {
+                self.oracle.links[no].is_refused = true;
                 contact.note_refusal(epoch);
                 ms(RETRY_PAUSE)
             }
@@ -233,6 +262,23 @@ impl World {
                 ms(RETRY_PAUSE)
             }
             (_, Some(_)) => ms(PING_INTERVAL),
+        }
+    }
+
+    /// Handles the answer to a ping, a hello or a check.
+    fn receive_answer(&mut self, no: usize, standby: &mut Standby, contact: &mut Contact) {
+        let epoch = standby.known.epoch;
+        self.oracle.note_answered(no);
+        contact.note_answer(time(self.now));
+        if self.nodes[no].proxies {
+            return;
+        }
+        if standby.uplink.replace(Uplink { epoch, answered_at: self.now }).is_none() {
+            (standby.ticks, standby.ticks_at) = (Ticks::default(), self.now);
+        }
+        let has_lapsed = self.slowness.is_some_and(|slow| slow.has_lapses);
+        if !(has_lapsed && self.has_bug(Bug::LapseCountsAsSilence)) {
+            contact.note_frame(epoch);
         }
     }
 }

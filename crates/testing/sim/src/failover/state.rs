@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use headwater_replication::Settings;
 use headwater_replication::failover::{
-    Arrivals, Contact, FullDisk, GiveUps, Isolation, Preparedness, Silence, Turn,
+    Arrivals, Contact, FullDisk, GiveUps, Isolation, Preparedness, Silence, Ticks, Turn,
 };
 use headwater_replication::layout::{Heartbeat, Member};
 
@@ -32,9 +32,21 @@ pub(super) struct Store {
     /// The node that has claimed the epoch.
     pub(super) owner: usize,
     pub(super) heartbeat: Option<Heartbeat>,
+    /// When the store got that heartbeat, or else the claim. Only the checks know it.
+    pub(super) heartbeat_at: Ms,
     pub(super) log_end: u64,
     /// Whether the successor need not wait for the lease.
     pub(super) has_clean_seal: bool,
+}
+
+/// The time of the requests of an owner for which the store is slow. Standbys notice only that its
+/// heartbeats are late.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Slowness {
+    pub(super) shortest: Ms,
+    pub(super) longest: Ms,
+    /// Whether its GETs are as slow as its PUTs, so that its lease lapses.
+    pub(super) has_lapses: bool,
 }
 
 /// The way of the connections that one node opens to another.
@@ -116,6 +128,8 @@ pub(super) struct Standby {
     pub(super) uplink: Option<Uplink>,
     /// The time of the next ping or connection.
     pub(super) sends_at: Ms,
+    pub(super) ticks: Ticks,
+    pub(super) ticks_at: Ms,
 }
 
 #[derive(Clone, Copy)]
@@ -176,6 +190,8 @@ impl Process {
             election: Election::Pausing { since: now },
             uplink: None,
             sends_at: now,
+            ticks: Ticks::default(),
+            ticks_at: now,
         };
         let role = Role::Standby(Box::new(standby));
         let contact = Contact::default();

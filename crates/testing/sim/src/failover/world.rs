@@ -13,7 +13,8 @@ use headwater_replication::layout::{Load, Member};
 use headwater_testkit::Rng;
 
 use super::oracle::Oracle;
-use super::state::{Clients, Disk, Ms, NEVER, Node, Owner, Process, Role, Route, Store, time};
+use super::state::{Clients, Disk, Ms, NEVER, Node, Owner, Process, Role, Route, Slowness};
+use super::state::{Store, time};
 use super::{Bug, Config};
 use crate::oracle::{Check, Violation};
 use crate::world::Report;
@@ -31,8 +32,11 @@ pub(super) struct World {
     pub(super) store: Store,
     /// The longest time of a request to the store.
     pub(super) store_delay: Ms,
+    pub(super) slowness: Option<Slowness>,
     pub(super) oracle: Oracle,
     requests_at: Ms,
+    /// A slow owner commits nothing before this time.
+    commits_at: Ms,
     config: Config,
     trace: DefaultHasher,
     lines: Vec<String>,
@@ -70,7 +74,9 @@ impl World {
             clients: Clients::Idle,
             store: Store::default(),
             store_delay: 0,
+            slowness: None,
             requests_at: 0,
+            commits_at: 0,
             config,
             trace: DefaultHasher::new(),
             lines: Vec::new(),
@@ -103,6 +109,14 @@ impl World {
     /// The time of one request to the store.
     pub(super) fn request_time(&mut self) -> Ms {
         1 + self.rng.below(self.store_delay + 1)
+    }
+
+    /// The time of one PUT of the owner.
+    pub(super) fn put_time(&mut self) -> Ms {
+        match self.slowness {
+            Some(slow) => slow.shortest + self.rng.below(slow.longest - slow.shortest + 1),
+            None => self.request_time(),
+        }
     }
 
     pub(super) fn run_for(&mut self, duration: Ms) -> Check {
@@ -253,7 +267,8 @@ impl World {
             owner.has_readers = is_direct && clients == Clients::Readers;
             owner.arrivals.from_clients += u64::from(is_direct && sends) + health_checks;
             if is_direct || is_passed_on {
-                if writes {
+                if writes && self.now >= self.commits_at {
+                    self.commits_at = self.now + self.slowness.map_or(0, |slow| slow.longest);
                     self.store.log_end += 1;
                     self.oracle.written_at = self.now;
                 }
