@@ -20,7 +20,7 @@ class Node(Server):
         self, method: str, path: str, body: bytes = b"", content_type: str = "text/plain"
     ) -> tuple[HTTPMessage, bytes]:
         """Raises ConnectionError if the server is unavailable."""
-        with closing(HTTPConnection("127.0.0.1", self.port, WAIT_SECONDS_MAX)) as connection:
+        with closing(HTTPConnection(self.host, self.port, WAIT_SECONDS_MAX)) as connection:
             headers = {"Content-Type": content_type} if body else {}
             if key := self.environment.get("HEADWATER_ROOT_KEY"):
                 headers["Authorization"] = f"Bearer {key}"

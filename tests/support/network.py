@@ -9,7 +9,7 @@ import unittest
 from pathlib import Path
 
 
-def leave():
+def leave() -> None:
     """Takes this process out of the machine's network: ports are free, and nobody else is there."""
     try:
         _unshare()

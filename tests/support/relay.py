@@ -1,4 +1,4 @@
-"""A TCP relay on loopback. It can add latency, and does not limit the bandwidth."""
+"""A TCP relay, usually on loopback. It can add latency, and does not limit the bandwidth."""
 
 import asyncio
 import socket
@@ -30,13 +30,13 @@ class Relay:
     While `is_away`, it closes connections. While `is_cut`, nothing arrives, not even their end.
     """
 
-    def __init__(self, upstream: str, delay: float = 0) -> None:
+    def __init__(self, upstream: str, delay: float = 0, address: str = "127.0.0.1") -> None:
         self.upstream = upstream
         self.delay = delay
         self.is_away = self.is_cut = False
-        listener = socket.create_server(("127.0.0.1", 0))
+        listener = socket.create_server((address, 0))
         listener.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-        self.host = f"127.0.0.1:{listener.getsockname()[1]}"
+        self.host = f"{address}:{listener.getsockname()[1]}"
         # The event loop keeps only weak references to its tasks.
         self._tasks: set[asyncio.Task[None]] = set()
         self._closed: Future[None] = Future()

@@ -79,6 +79,9 @@ class Server:
     line, and sets no `url` and `port`. `stop` and `kill` fail if the log has a panic.
     """
 
+    #: Where it listens, and where it is asked. Only a test with its own network changes them.
+    listen_host = host = "127.0.0.1"
+
     def __init__(self, data, *flags, wrap=(), open_files=None, group=None, environment=None,
                  log=None, port=0, listener=None, command="serve", binary=None, wait=True) -> None:
         self.data, self.flags, self.wrap, self.group = data, flags, wrap, group
@@ -104,7 +107,7 @@ class Server:
 
     def start(self) -> None:
         command = [*self.wrap, self.binary or BINARY, self.command, "--data-dir", self.data]
-        command += ["--listen", f"127.0.0.1:{self.asked_port}"]
+        command += ["--listen", f"{self.listen_host}:{self.asked_port}"]
         command += ["--bucket", BUCKET, *self.flags] if self.command == "serve" else self.flags
         kept_open = ()
         if self.listener:
@@ -148,7 +151,7 @@ class Server:
         return pid
 
     def connect(self):
-        return http.client.HTTPConnection("127.0.0.1", self.port, timeout=ANSWER_SECONDS)
+        return http.client.HTTPConnection(self.host, self.port, timeout=ANSWER_SECONDS)
 
     def ask(self, method, path, body=None, headers=None, connection=None):
         """The answer; on a connection of its own unless one is given."""
