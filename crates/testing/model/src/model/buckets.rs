@@ -2,7 +2,7 @@
 
 use serde_json::json;
 
-use super::rule::Rule;
+use super::retention::Rule;
 use super::{Answer, Model, feed, parse_number};
 use crate::ask::{Ask, Body, Expect};
 

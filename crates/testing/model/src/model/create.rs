@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 
 use super::identity::ANY_TAG;
-use super::rule::Rule;
+use super::retention::Rule;
 use super::write::Conditions;
 use super::{
     Answer, At, ForkedFrom, Key, Life, Model, Stream, asks_to_close, check_content_type, key,
