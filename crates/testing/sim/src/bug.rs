@@ -50,11 +50,15 @@ pub enum Bug {
     FeedOmitsDeletion,
     FeedResumesAtTheEnd,
     AtomicAppendSplit,
+    RedactionTooLong,
+    RedactionKeepsSnapshot,
+    ReadIgnoresRedaction,
+    PurgeLeavesRedactedBytes,
 }
 
 impl Bug {
     /// All bugs.
-    pub const ALL: [Self; 41] = [
+    pub const ALL: [Self; 45] = [
         Self::SyncDoesNothing,
         Self::DirectorySyncDoesNothing,
         Self::LengthNotSynced,
@@ -96,6 +100,10 @@ impl Bug {
         Self::FeedOmitsDeletion,
         Self::FeedResumesAtTheEnd,
         Self::AtomicAppendSplit,
+        Self::RedactionTooLong,
+        Self::RedactionKeepsSnapshot,
+        Self::ReadIgnoresRedaction,
+        Self::PurgeLeavesRedactedBytes,
     ];
 
     /// Maximum number of seeds until it must be detected.

@@ -61,6 +61,7 @@ pub use slow_store::{lose_commit, slow_down_store};
 use self::nodes::Nodes;
 use self::setup::Setup;
 use crate::oracle::Violation;
+use crate::workload::has_redactions;
 use crate::world::{Report, guarded};
 
 /// Settings of a simulation.
@@ -88,6 +89,9 @@ pub fn run(seed: u64, config: Config) -> Report {
     if config.shortcut.is_none() && seed % 3 == 2 {
         // Too slow for all but the last listings of a sweep.
         nodes.env.bucket.lock().slot_listing_delay = 3 * task::SECOND;
+    }
+    if config.shortcut.is_none() && has_redactions(seed) {
+        nodes.shared.workload.borrow_mut().add_redactions();
     }
     let run = if config.has_uplinks { uplinks::run } else { chaos::run };
     let violation = guarded(|| run(&mut nodes)).err();

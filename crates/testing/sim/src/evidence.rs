@@ -5,6 +5,7 @@ use headwater_core::ids::{Offset, Record, StreamName};
 use headwater_core::stream::fork::{Anchor, Cut, Fork, ForkEvidence};
 use headwater_core::stream::read::StreamMetadata;
 use headwater_engine::Engine;
+use headwater_format::manifest::Features;
 use headwater_storage::Error;
 
 /// The stream whose data the command needs, if there is one.
@@ -12,6 +13,7 @@ pub(crate) fn source(command: &Command) -> Option<StreamName> {
     match command {
         Command::Publish(publish) => Some(publish.name.clone()),
         Command::Retain(retain) => Some(retain.name.clone()),
+        Command::Redact(redact) => Some(redact.name.clone()),
         Command::Create(create) => {
             let fork = create.fork.as_ref().filter(|fork| matches!(fork.anchor, Anchor::At(_)));
             fork.map(|fork| fork.source.clone())
@@ -20,7 +22,7 @@ pub(crate) fn source(command: &Command) -> Option<StreamName> {
     }
 }
 
-/// Adds the evidence to a command. `metadata` is that of its [`source`].
+/// Adds the evidence to a command, or prepares a redaction. `metadata` is that of its [`source`].
 pub(crate) fn gather(
     engine: &Engine,
     metadata: &StreamMetadata,
@@ -33,6 +35,11 @@ pub(crate) fn gather(
             if let Some(fork) = &mut create.fork {
                 fork.evidence = fork_evidence(engine, metadata, fork)?;
             }
+        }
+        Command::Redact(redact) => {
+            let refusal = engine.check_redaction(metadata, redact.ranges.ranges(), &[])?.err();
+            assert_eq!(refusal, None, "the workload chooses valid ranges");
+            engine.store().allow(Features::REDACTIONS)?;
         }
         _ => {}
     }

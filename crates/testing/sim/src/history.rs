@@ -59,9 +59,8 @@ impl History {
     pub(crate) fn settle(&mut self, lsn: Lsn) {
         while self.ops.front().is_some_and(|op| op.lsn <= lsn) {
             let op = self.ops.pop_front().expect("there is one");
-            if let Some(stream) = op.change.wakes().and_then(|name| self.base.streams.get(name)) {
-                self.changed.insert(stream.id);
-            }
+            let woken = op.change.wakes().into_iter().filter_map(|it| self.base.streams.get(it));
+            self.changed.extend(woken.map(|stream| stream.id));
             self.base.apply(&op.change);
         }
     }
@@ -141,6 +140,7 @@ impl History {
             | Change::Published { name, .. }
             | Change::Retained { name, .. }
             | Change::AttributesSet { name, .. } => vec![stream(name)],
+            Change::Redacted(streams) => streams.iter().map(|it| stream(&it.name)).collect(),
         }
     }
 }

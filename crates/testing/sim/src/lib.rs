@@ -7,7 +7,8 @@
 //! Start reading at [`run`], then `world.rs`. `history.rs` defines the states that a crash can
 //! leave, `oracle.rs` the comparisons, and [`headwater_testkit::disk`] the power cuts.
 //! `world/features.rs` adds retention rules, subscriptions and the change feed, and
-//! `world/progress.rs` checks that they finish their work.
+//! `world/progress.rs` checks that they finish their work. Some seeds have redactions, here and in
+//! clusters: see `workload/redactions.rs`.
 //!
 //! [`cluster`] simulates several nodes on one object store, [`cluster::split`] several clusters,
 //! and [`failover`] the rules for when ownership moves. [`page_loads`] has temporary producers on a
@@ -19,8 +20,8 @@
 //! of the local disk except flipped bits, and no files above 1 MiB. Only its splits have
 //! subscriptions and rules. It never answers "no such key" for a manifest version or the end of a
 //! log, and gives no three wrong downloads of a key in a row. Only one planned scenario has a
-//! replica. Only the simulation of uplinks has API keys, and it has no rate limits, TTLs, leases or
-//! requests on many streams.
+//! replica. Only the simulation of uplinks has API keys, and it has no rate limits, TTLs, leases,
+//! redactions or requests on many streams.
 
 mod bug;
 mod clock;

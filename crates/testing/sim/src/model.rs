@@ -3,12 +3,14 @@
 
 mod expect;
 mod quota;
+mod redaction;
 mod request;
 mod rule;
 mod subscription;
 mod wake;
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -23,6 +25,7 @@ use headwater_engine::Quotas;
 
 pub(crate) use expect::{Action, Answer, Expect};
 pub(crate) use quota::Account;
+pub(crate) use redaction::{SECRET_SIGN, Secret, secrets_in};
 pub(crate) use request::Request;
 pub(crate) use rule::{Kept, Times};
 pub(crate) use subscription::Subscription;
@@ -42,6 +45,8 @@ pub(crate) struct Model {
     /// The default limits of each bucket.
     pub(crate) subscriptions_max: usize,
     pub(crate) links_max: Option<usize>,
+    /// The messages that redactions have changed, as they were before.
+    pub(crate) originals: Vec<Bytes>,
 }
 
 /// A stream. A later stream can reuse its name.
@@ -78,6 +83,10 @@ pub(crate) struct Stream {
     pub(crate) times: Times,
     /// The number of messages at its end that may be secondary wake events.
     pub(crate) secondary_events: usize,
+    /// The number of redactions that have changed it.
+    pub(crate) revision: u32,
+    /// The ranges that they have overwritten, and those that it has inherited.
+    pub(crate) redacted: Vec<Range<u64>>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -155,6 +164,16 @@ pub(crate) enum Change {
         json: Option<Bytes>,
         at: u64,
     },
+    Redacted(Vec<Overwritten>),
+}
+
+/// What a redaction does to one stream.
+#[derive(Debug, Clone)]
+pub(crate) struct Overwritten {
+    pub(crate) name: StreamName,
+    pub(crate) ranges: Vec<Range<u64>>,
+    /// The empty snapshot that replaces the present one.
+    pub(crate) snapshot: Option<Snapshot>,
 }
 
 /// Content of an append.
@@ -177,23 +196,24 @@ pub(crate) enum Age {
 }
 
 impl Change {
-    /// The existing stream that clients see changed.
-    fn stream(&self) -> Option<&StreamName> {
+    /// The existing streams that clients see changed.
+    fn streams(&self) -> Vec<&StreamName> {
         match self {
-            Self::RuleSet(name, _) | Self::AttributesSet { name, .. } => Some(name),
+            Self::RuleSet(name, _) | Self::AttributesSet { name, .. } => vec![name],
             _ => self.wakes(),
         }
     }
 
-    /// The stream whose live readers must be woken.
-    pub(crate) fn wakes(&self) -> Option<&StreamName> {
+    /// The streams whose live readers must be woken.
+    pub(crate) fn wakes(&self) -> Vec<&StreamName> {
         match self {
             Self::Appended { name, .. }
             | Self::Ended(name)
             | Self::Expired(name)
             | Self::Trimmed(name, _)
             | Self::Published { name, .. }
-            | Self::Retained { name, .. } => Some(name),
+            | Self::Retained { name, .. } => vec![name],
+            Self::Redacted(streams) => streams.iter().map(|it| &it.name).collect(),
             Self::BucketCreated(..)
             | Self::DefaultRuleSet(..)
             | Self::LimitsSet(..)
@@ -203,7 +223,7 @@ impl Change {
             | Self::BucketDeleted(_)
             | Self::Created(..)
             | Self::Removed(_)
-            | Self::AttributesSet { .. } => None,
+            | Self::AttributesSet { .. } => Vec::new(),
         }
     }
 }
@@ -261,8 +281,9 @@ impl Model {
                 stream.attributes.clone_from(json);
                 stream.renew(*at);
             }),
+            Change::Redacted(streams) => streams.iter().for_each(|it| self.overwrite(it)),
         }
-        self.update_subscriptions(change.stream());
+        self.update_subscriptions(&change.streams());
     }
 
     /// The stream with this name, unless it has ended.

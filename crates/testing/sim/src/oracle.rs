@@ -3,6 +3,7 @@
 pub(crate) mod subscription;
 
 use std::fmt;
+use std::ops::Range;
 
 use derive_more::Display;
 use headwater_core::ids::{BucketId, Offset, ShardNo, StreamName};
@@ -44,6 +45,9 @@ pub(crate) fn difference(
     };
     if metadata.id != stream.id {
         return differs("the incarnation", &metadata.id, &stream.id);
+    }
+    if metadata.revision.number() != stream.revision && !hidden {
+        return differs("the revision", &metadata.revision.number(), &stream.revision);
     }
     if hidden != stream.hidden {
         return differs("soft-deleted", &hidden, &stream.hidden);
@@ -261,6 +265,8 @@ pub(crate) struct Expected {
     offset: u64,
     record: u64,
     end: u64,
+    /// The ranges of the redactions that were submitted after the read began.
+    redacted: Vec<Range<Offset>>,
 }
 
 impl Expected {
@@ -269,7 +275,12 @@ impl Expected {
         let bytes = stream.messages[from..to].concat();
         let ends = (from + 1..=to).map(|record| stream.start_of(record)).collect();
         let end = offset + bytes.len() as u64;
-        Self { bytes, ends, offset, record: from as u64, end }
+        Self { bytes, ends, offset, record: from as u64, end, redacted: Vec::new() }
+    }
+
+    /// From now on, the read may find either the old bytes or `x` in these ranges.
+    pub(crate) fn allow_redaction(&mut self, ranges: &[Range<Offset>]) {
+        self.redacted.extend_from_slice(ranges);
     }
 
     /// Reads and checks one piece. Returns false at the end.
@@ -302,7 +313,11 @@ impl Expected {
                 self.record
             );
         }
-        if chunk.bytes != expected {
+        let is_redacted = |at| self.redacted.iter().any(|range| range.contains(&Offset(at)));
+        let mut pairs = chunk.bytes.iter().zip(expected).zip(self.offset..);
+        if chunk.bytes != expected
+            && !pairs.all(|((got, old), at)| got == old || (*got == b'x' && is_redacted(at)))
+        {
             return violation!("{name}: wrong bytes after offset {}", self.offset);
         }
         let end = self.offset + chunk.bytes.len() as u64;

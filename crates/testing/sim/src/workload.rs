@@ -2,6 +2,7 @@
 //! interact.
 
 mod multi;
+mod redactions;
 mod rules;
 mod subscriptions;
 
@@ -18,11 +19,14 @@ use headwater_core::stream::attributes::{MergeAttributes, SetAttributes};
 use headwater_core::stream::condition::Conditions;
 use headwater_core::stream::create::Create;
 use headwater_core::stream::fork::{Anchor, Fork};
+use headwater_core::stream::redact::Redact;
 use headwater_core::stream::retention::Retain;
 use headwater_core::stream::snapshot::Publish;
 use headwater_testkit::{Rng, hash_of};
 
 pub(crate) use self::multi::Element;
+pub(crate) use self::redactions::has_redactions;
+use self::redactions::snapshot_with_secrets;
 use crate::clock::EPOCH_MS;
 use crate::model::{Action, Model, Stream};
 
@@ -64,6 +68,7 @@ pub(crate) struct Workload {
     message_bytes_max: u64,
     /// Whether streams and buckets get retention rules, and streams are copies.
     has_features: bool,
+    has_redactions: bool,
     rng: Rng,
 }
 
@@ -89,12 +94,19 @@ impl Workload {
             weights: weights.to_vec(),
             message_bytes_max,
             has_features: false,
+            has_redactions: false,
             rng,
         }
     }
 
     /// Generates the next command. The body of a snapshot must still be stored.
     pub(crate) fn next(&mut self, model: &Model, now: Now) -> Action {
+        if self.has_redactions
+            && self.rng.one_in(6)
+            && let Some(redaction) = self.redaction(model)
+        {
+            return redaction;
+        }
         let total: u64 = self.weights.iter().map(|(_, weight)| weight).sum();
         let mut at = self.rng.below(total);
         let kind = self.weights.iter().find(|(_, weight)| {
@@ -311,6 +323,8 @@ impl Workload {
         let len = if self.rng.one_in(4) { 0 } else { self.rng.within(1, 9_000) };
         // Few different bodies, so that equal snapshots occur.
         let blob: Bytes = vec![u8::try_from(len % 251).expect("below 251"); to_usize(len)].into();
+        let blob = found.filter(|_| self.has_redactions).map_or(blob, snapshot_with_secrets);
+        let len = blob.len() as u64;
         let digest = Digest([u8::try_from(hash_of(&blob) % 4).expect("below 4"); 32]);
         let visible = found.and_then(|stream| stream.snapshot.as_ref());
         let expected = visible.filter(|_| self.rng.one_in(5)).map(|seen| seen.digest.to_string());
@@ -368,8 +382,11 @@ impl Workload {
 
     fn body(&mut self, content: &ContentType) -> (Body, Vec<Bytes>) {
         if content.as_str() != "application/json" {
-            let len = self.len();
-            let bytes: Bytes = (0..len).map(|_| self.byte()).collect();
+            let bytes: Bytes = if self.has_redactions && !self.rng.one_in(4) {
+                self.secret_text().into()
+            } else {
+                (0..self.len()).map(|_| self.byte()).collect()
+            };
             return (Body::Message(bytes.clone()), vec![bytes]);
         }
         let count = *self.rng.pick(&[0, 1, 1, 1, 2, 3, 7]);
@@ -380,6 +397,9 @@ impl Workload {
     }
 
     fn value(&mut self) -> String {
+        if self.has_redactions && !self.rng.one_in(4) {
+            return format!("\"{}\"", self.secret_text());
+        }
         let len = self.len();
         match self.rng.below(4) {
             0 => format!("{}", self.rng.number()),
@@ -417,6 +437,17 @@ impl Workload {
 impl Action {
     pub(crate) fn plain(command: Command) -> Self {
         Self { command, messages: Vec::new(), blob: Bytes::new() }
+    }
+
+    /// The id and the content type of the snapshot that must be stored before the command.
+    pub(crate) fn upload(&self) -> Option<(BlobId, ContentType)> {
+        match &self.command {
+            Command::Publish(it) => Some((it.blob.as_ref()?.blob, it.content.clone())),
+            Command::Redact(it) => {
+                Some((it.empty_snapshot.as_ref()?.blob, Redact::empty_content()))
+            }
+            _ => None,
+        }
     }
 }
 

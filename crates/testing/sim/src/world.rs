@@ -17,6 +17,7 @@ mod progress;
 mod purge;
 mod read_checks;
 mod reads;
+mod redactions;
 mod requests;
 mod rot;
 mod script;
@@ -48,7 +49,7 @@ use crate::history::History;
 use crate::model::{Action, Answer};
 use crate::oracle::{self, Check, Expected, Violation, violation};
 use crate::record::{PendingAppend, Record};
-use crate::workload::Workload;
+use crate::workload::{Workload, has_redactions};
 
 pub(crate) use act::describe;
 pub use damage::{Damage, damage};
@@ -220,6 +221,7 @@ struct World {
     interrupts_purges: bool,
     /// Whether the settings for producers differ from their defaults, and clients resend batches.
     tests_producers: bool,
+    has_redactions: bool,
     bug: Option<Bug>,
 }
 
@@ -283,12 +285,16 @@ impl World {
             has_pauses: seed % 7 == 6,
             interrupts_purges: seed % 10 == 8 && config.planned_fault.is_none(),
             tests_producers: seed % 8 == 3,
+            has_redactions: has_redactions(seed),
             bug: config.bug,
         }
     }
 
     fn live(&mut self, config: &Config) -> Check {
         self.choose_features();
+        if self.has_redactions {
+            self.workload.add_redactions();
+        }
         self.recover()?;
         for generation in 0..config.generations {
             self.trace.line(format_args!("generation {generation}"));
@@ -360,6 +366,8 @@ impl World {
         }
         match self.rng.below(100) {
             0..=14 if self.tests_producers => self.submit_resent(),
+            43 if self.has_redactions => self.purge(),
+            44 if self.has_redactions => self.compact_during_redaction(),
             0..=44 => self.submit_next(),
             45 => self.purge(),
             46..=49 => self.submit_multi(),

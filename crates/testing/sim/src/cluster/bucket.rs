@@ -6,7 +6,7 @@ use std::ops::{Bound, Range};
 use bytes::Bytes;
 use derive_more::Display;
 use headwater_replication::layout::{
-    self, Body, FileName, Heartbeat, LogName, Slot, TailLog, Version,
+    self, Body, FileName, Heartbeat, LogName, Part, Slot, TailLog, Version,
 };
 use headwater_store_client::{Created, Listed};
 
@@ -187,6 +187,16 @@ impl Bucket {
                 && !is_seal(key, bytes.len() as u64)
         };
         self.objects.iter().filter(has_names).map(|(key, _)| key.clone()).collect()
+    }
+
+    /// The key of an object whose content `has_it`. Compressed pages are decoded first.
+    pub(super) fn object_with(&self, has_it: impl Fn(&[u8]) -> bool) -> Option<String> {
+        let checksum_id = self.newest.as_ref()?.checksum_id();
+        let found = self.objects.iter().find(|(key, object)| {
+            let decode = |(name, part)| Part::new(checksum_id, name, part).check(object).data;
+            has_it(&FileName::of_key(key).map_or_else(|| object.to_vec(), decode))
+        });
+        found.map(|(key, _)| key.clone())
     }
 
     fn is_missing(&self, key: &str) -> bool {

@@ -253,5 +253,8 @@ pub(super) fn check_equal(owner: &Engine, successor: &Engine) -> Check {
 }
 
 fn last_of<'a>(changes: &'a [Rc<Applied>], name: &StreamName) -> Option<&'a Rc<Applied>> {
-    changes.iter().rfind(|applied| applied.stream.as_ref() == Some(name))
+    changes.iter().rfind(|applied| match &applied.change {
+        Change::Redacted(streams) => streams.iter().any(|it| it.name == *name),
+        _ => applied.stream.as_ref() == Some(name),
+    })
 }

@@ -15,6 +15,7 @@ use super::network::LATE_MAX;
 use super::process::{Process, Shared};
 use super::setup::Setup;
 use super::task::{MS, Micros, SECOND, Task};
+use crate::model::secrets_in;
 use crate::oracle::{self, Check, violation};
 
 /// Without faults, nothing may take longer than this.
@@ -130,16 +131,26 @@ impl Nodes {
     }
 
     /// When a purge has ended, the store may have no earlier slot, log file, checkpoint or garbage.
+    /// No object may have a secret that was redacted.
     fn check_purge(&mut self, owner: &Process) -> Check {
         let mut bucket = self.env.bucket.lock();
         let (unused, old) =
             (bucket.garbage(&owner.term().model.borrow()), bucket.logs_and_images());
         bucket.named_since.clear();
+        let redacted = owner.term().model.borrow().redacted_secrets();
+        let has_secret = |bytes: &[u8]| secrets_in(bytes).any(|secret| redacted.contains(secret));
+        let had_secret = !redacted.is_empty() && bucket.object_with(has_secret).is_some();
         drop(bucket);
         let requested_at = owner.engine().purges.request();
         let oldest = || owner.engine().purges.status().oldest_deletion;
         self.run_until("the end of a purge", || oldest().is_none_or(|it| it > requested_at))?;
         let bucket = self.env.bucket.lock();
+        if had_secret {
+            if let Some(key) = bucket.object_with(has_secret) {
+                return violation!("a purge has ended, but {key} has a redacted secret");
+            }
+            self.env.count("node: purge erased redacted bytes");
+        }
         // A new segment is uploaded before a version names it.
         let garbage = unused.iter().filter(|key| !bucket.named_since.contains(*key));
         let has_data = |key: &&String| !key.starts_with(BodyName::PREFIX);

@@ -3,9 +3,11 @@
 
 use std::cell::{Cell, OnceCell, RefCell};
 use std::collections::BTreeMap;
+use std::ops::Range;
 use std::rc::Rc;
 use std::sync::Arc;
 
+use headwater_core::ids::Offset;
 use headwater_core::state::Now;
 use headwater_engine::clock::Clock;
 use headwater_engine::{Engine, Preparation, Prepared, Preparedness, Remote};
@@ -30,6 +32,8 @@ pub(super) struct Shared {
     /// The appends of producers that have no response, by when they were sent.
     pub(super) unanswered: RefCell<BTreeMap<u64, Action>>,
     pub(super) has_clients: Cell<bool>,
+    /// The ranges of all redactions that were submitted.
+    pub(super) redacted: RefCell<Vec<Range<Offset>>>,
 }
 
 /// The threads that a clean stop ends together.
@@ -64,8 +68,8 @@ pub(super) struct Process {
 impl Shared {
     pub(super) fn new(env: &Env) -> Self {
         let workload = RefCell::new(Workload::new(env.rng.lock().fork()));
-        let (spawned, ledger, unanswered, has_clients) = Default::default();
-        Self { spawned, ledger, workload, unanswered, has_clients }
+        let (spawned, ledger, unanswered, has_clients, redacted) = Default::default();
+        Self { spawned, ledger, workload, unanswered, has_clients, redacted }
     }
 }
 

@@ -125,9 +125,12 @@ impl Process {
         let mut reader =
             self.engine().log.range(&metadata, Offset(stream.start_of(from)), metadata.tail);
         let slow_piece = self.env().pick(&[0, 0, 1, 2]);
+        let earlier_redactions = self.shared.redacted.borrow().len();
         for piece in 0.. {
             self.env().sleep_up_to(if piece == slow_piece { 5 * SECOND } else { 20 * MS });
-            let taken = expected.take(self.read(|| reader.next())?, metadata.name.key());
+            let chunk = self.read(|| reader.next())?;
+            expected.allow_redaction(&self.shared.redacted.borrow()[earlier_redactions..]);
+            let taken = expected.take(chunk, metadata.name.key());
             if !self.env().report(taken.map_err(|why| why.prefixed("missing")))? {
                 break;
             }

@@ -6,7 +6,7 @@
 //! ```
 //! The first cluster splits, and then perhaps one of the two sides. Clients ask each cluster for
 //! each bucket, as if all routes were stale. `seen.rs` has the rules for the answers, and
-//! `aftermath.rs` those for the end. `pool.rs` adds a pool.
+//! `aftermath.rs` those for the end. `pool.rs` adds a pool, and `redactions.rs` redactions.
 
 mod aftermath;
 mod clients;
@@ -16,6 +16,7 @@ mod plan;
 mod pool;
 mod prefix;
 mod process;
+mod redactions;
 mod seen;
 mod shared;
 mod world;

@@ -93,9 +93,8 @@ impl Process {
         {
             self.read(|| evidence::gather(self.engine(), &metadata, &mut action.command))?;
         }
-        let Command::Publish(publish) = &action.command else { return Some((action, None)) };
-        let id = publish.blob.as_ref().expect("the workload chose one").blob;
-        let begun = SnapshotUpload::begin(self.engine(), id, &publish.content);
+        let Some((id, content)) = action.upload() else { return Some((action, None)) };
+        let begun = SnapshotUpload::begin(self.engine(), id, &content);
         let stored = begun.and_then(|mut upload| {
             upload.write(&action.blob)?;
             upload.finish()
@@ -112,6 +111,9 @@ impl Process {
     pub(super) fn submit(self: &Rc<Self>, action: Action) {
         let (expected, engine) = (self.expect(&action), self.engine());
         let lsn = engine.enqueued_lsn().next();
+        if let Command::Redact(redact) = &action.command {
+            self.shared.redacted.borrow_mut().extend_from_slice(redact.ranges.ranges());
+        }
         let submitted = engine.submit(&action.command);
         let Ok(pending) = submitted else { return };
         if self.env().takes(Shortcut::BlobDeletedBeforeCommit) {
@@ -168,6 +170,7 @@ impl Process {
             (Command::Delete(_), Some(_)) => "client: delete acknowledged",
             (Command::Publish(_), Some(_)) => "client: snapshot acknowledged",
             (Command::Retain(_), Some(_)) => "client: retention acknowledged",
+            (Command::Redact(_), Some(_)) => "client: redaction acknowledged",
             _ => "client: other write answered",
         });
         let mut ledger = self.shared.ledger.borrow_mut();

@@ -50,6 +50,8 @@ pub(crate) enum Answer {
         retained: u64,
     },
     Retained(u64),
+    /// The streams that can read a range, each with its revision.
+    Redacted(Vec<(StreamName, u32)>),
     Refused(&'static str),
     Stale,
 }
@@ -92,7 +94,12 @@ impl Answer {
                 retained: it.retained.0,
             },
             Receipt::Retained { retained } => Self::Retained(retained.0),
-            Receipt::Redacted(_) => unreachable!("the model has no redactions"),
+            Receipt::Redacted(streams) => {
+                let streams = streams.iter().map(|(name, it)| (name.clone(), it.revision.number()));
+                let mut streams: Vec<_> = streams.collect();
+                streams.sort_unstable();
+                Self::Redacted(streams)
+            }
         }
     }
 }
@@ -170,6 +177,12 @@ impl Model {
                 let (name, json) = (merge.name.clone(), Some(merge.changes.clone()));
                 (Answer::Done, Change::AttributesSet { name, json, at }).into()
             }),
+            Command::Redact(redact) => {
+                self.expect_redaction(redact, age).map(|(readers, changed)| {
+                    let change = (!changed.is_empty()).then_some(Change::Redacted(changed));
+                    Expect { answer: Answer::Redacted(readers), change }
+                })
+            }
             Command::CountReads(..)
             | Command::Renew(_)
             | Command::ForgetProducers(..)
@@ -271,6 +284,8 @@ impl Model {
             rule: create.settings.rule.unwrap_or_else(|| self.default_rule(&create.name.bucket())),
             times: Times::default(),
             secondary_events: 0,
+            revision: 0,
+            redacted: Vec::new(),
         };
         let start = match &create.fork {
             Some(fork) => self.inherit(&mut stream, fork, create.content.as_ref(), age)?,
@@ -341,6 +356,7 @@ impl Model {
         stream.content = source.content.clone();
         stream.life = source.life;
         stream.inherited = cut;
+        stream.redacted = source.redacted.iter().filter(|it| it.start < end).cloned().collect();
         stream.properties.is_imported |= source.properties.is_imported;
         stream.messages = source.messages[..cut].to_vec();
         stream.origin = Some(Origin {

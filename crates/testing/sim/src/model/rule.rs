@@ -129,6 +129,11 @@ impl Stream {
         self.times.published.extend(published);
     }
 
+    /// After this, the rule waits for the next snapshot.
+    pub(super) fn forget_snapshots(&mut self) {
+        self.times.published.clear();
+    }
+
     pub(super) fn set_rule(&mut self, rule: RetentionRule) {
         (self.rule, self.times.before_rule) = (rule, self.times.last_write);
     }

@@ -110,7 +110,7 @@ impl Model {
     }
 
     /// Updates all subscriptions after a change of streams or cursors.
-    pub(super) fn update_subscriptions(&mut self, changed: Option<&StreamName>) {
+    pub(super) fn update_subscriptions(&mut self, changed: &[&StreamName]) {
         self.change_subscriptions(|model, subscription| {
             subscription.cursors.retain(|id, _| model.by_id(*id).is_some_and(|it| !it.1.hidden));
             let mut noticed = std::mem::take(&mut subscription.wakes.noticed);
@@ -118,7 +118,7 @@ impl Model {
             let has_new_stream = subscription.wakes.has_new_stream
                 || model.pending(subscription).any(|(name, stream)| {
                     !noticed.contains(&stream.id)
-                        || (subscription.wakes.is_starting && changed == Some(name))
+                        || (subscription.wakes.is_starting && changed.contains(&name))
                 });
             (subscription.wakes.noticed, subscription.wakes.has_new_stream) =
                 (noticed, has_new_stream);

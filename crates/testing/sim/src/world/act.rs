@@ -3,12 +3,12 @@
 use headwater_core::command::{Command, Target};
 use headwater_core::content::ContentType;
 use headwater_core::ids::{BlobId, Lsn, Offset, StreamName};
+use headwater_core::masks::Masks;
 use headwater_core::refusal::Refusal;
 use headwater_core::state::Now;
 use headwater_core::stream::append::Append;
 use headwater_core::stream::condition::Conditions;
 use headwater_core::stream::fork::Cut;
-use headwater_core::stream::snapshot::Publish;
 use headwater_engine::{Engine, EngineError, Outcome, Peeked, SnapshotUpload, UploadedSnapshot};
 
 use super::{Flight, World};
@@ -27,18 +27,18 @@ impl World {
     }
 
     pub(super) fn submit(&mut self, mut action: Action) -> Check {
-        for name in names(&action.command) {
+        for name in names(&self.history.live, &action.command) {
             self.decide_age(&name)?;
         }
         if !self.gather_evidence(&mut action.command)? {
             return Ok(());
         }
-        let uploaded = match &action.command {
-            Command::Publish(publish) => match self.upload_snapshot(publish, &action.blob)? {
+        let uploaded = match action.upload() {
+            Some((id, content)) => match self.upload_snapshot(id, &content, &action.blob)? {
                 None => return Ok(()),
                 uploaded => uploaded,
             },
-            _ => None,
+            None => None,
         };
         let engine = self.engine();
         let now = engine.now();
@@ -68,6 +68,7 @@ impl World {
         let Expect { answer, change } = self.expect(&action, now);
         self.trace.line(format_args!("{}: {answer:?}", describe(&action)));
         self.note_rare(&action, &answer, change.as_ref());
+        self.note_redaction(&action, &answer, change.as_ref());
         let (needs, asked) = if let Some(change) = change {
             self.happened(&engine, change)
         } else {
@@ -246,10 +247,10 @@ impl World {
     /// Stores the body of a snapshot. `None` if that failed.
     fn upload_snapshot(
         &mut self,
-        publish: &Publish,
+        id: BlobId,
+        content: &ContentType,
         body: &[u8],
     ) -> Check<Option<UploadedSnapshot>> {
-        let id = publish.blob.as_ref().expect("the workload chose one").blob;
         let mut body = body.to_vec();
         if self.bug == Some(Bug::SnapshotBytesChanged)
             && let Some(last) = body.last_mut()
@@ -258,11 +259,10 @@ impl World {
         }
         let piece = to_usize(self.rng.within(1, 5_000));
         let engine = self.engine();
-        let uploaded =
-            SnapshotUpload::begin(&engine, id, &publish.content).and_then(|mut upload| {
-                body.chunks(piece).try_for_each(|piece| upload.write(piece))?;
-                upload.finish()
-            });
+        let uploaded = SnapshotUpload::begin(&engine, id, content).and_then(|mut upload| {
+            body.chunks(piece).try_for_each(|piece| upload.write(piece))?;
+            upload.finish()
+        });
         match uploaded {
             Ok(uploaded) if uploaded.stored().len == body.len() as u64 => Ok(Some(uploaded)),
             Ok(uploaded) => {
@@ -322,6 +322,15 @@ impl World {
             }
             (Some(Bug::DefaultRuleIgnored), Command::Create(create)) => {
                 create.settings.rule.get_or_insert_default();
+            }
+            (Some(Bug::RedactionTooLong), Command::Redact(redact)) => {
+                let longer = redact.ranges.ranges().iter().map(|it| it.start..it.end.plus(1));
+                redact.ranges = longer.collect::<Masks>();
+            }
+            (Some(Bug::RedactionKeepsSnapshot), Command::Redact(redact)) => {
+                let streams = self.history.live.streams.values().filter(|it| !it.is_trimmed);
+                let snapshots = streams.filter_map(|stream| stream.snapshot.as_ref());
+                redact.keep_snapshots.extend(snapshots.map(|snapshot| snapshot.digest));
             }
             _ => {}
         }
@@ -421,8 +430,9 @@ fn depends_on(model: &Model, command: &Command, answer: &Answer) -> Vec<Key> {
 }
 
 /// The streams on which a command depends.
-fn names(command: &Command) -> Vec<StreamName> {
+fn names(model: &Model, command: &Command) -> Vec<StreamName> {
     let fork = match command {
+        Command::Redact(_) => return model.streams.keys().cloned().collect(),
         Command::Create(create) => create.fork.as_ref().map(|fork| fork.source.clone()),
         _ => None,
     };
@@ -450,6 +460,10 @@ pub(crate) fn describe(action: &Action) -> String {
             format!("publish {} {:?} retain {}", it.name.key(), it.target, it.retain)
         }
         Command::Retain(it) => format!("retain {} {:?}", it.name.key(), it.target),
+        Command::Redact(it) => {
+            let (name, kept) = (it.name.key(), it.keep_snapshots.len());
+            format!("redact {name} {:?} and keep {kept} snapshots", it.ranges.ranges())
+        }
         Command::SetAttributes(it) => format!("set attributes of {}", it.name.key()),
         Command::MergeAttributes(it) => format!("merge attributes of {}", it.name.key()),
         Command::Delete(name) => format!("delete {}", name.key()),

@@ -25,6 +25,9 @@ impl World {
         if !self.down && self.rng.one_in(4) {
             self.reclaim_early()?;
         }
+        if !self.down && self.has_redactions && self.rng.one_in(2) {
+            self.compact_during_redaction()?;
+        }
         if !self.down && self.history.unsettled() > 0 && self.rng.one_in(2) {
             let after = self.rng.below(3);
             self.disk.with(|medium| medium.faults.die_in = Some(after));

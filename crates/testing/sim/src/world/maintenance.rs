@@ -55,7 +55,7 @@ impl World {
         self.disk.with(|medium| medium.files_in("log"))
     }
 
-    fn segments(&self) -> Vec<(String, u64)> {
+    pub(super) fn segments(&self) -> Vec<(String, u64)> {
         self.disk.with(|medium| medium.files_in("segment"))
     }
 

@@ -1,4 +1,5 @@
-//! Purges among the other steps, and the search of the disk for deleted data after one has ended.
+//! Purges among the other steps, and the search of the disk for deleted and redacted data after one
+//! has ended.
 
 use std::collections::{BTreeSet, HashSet};
 use std::sync::Arc;
@@ -10,11 +11,8 @@ use parking_lot::Mutex;
 
 use super::World;
 use crate::bug::Bug;
-use crate::model::Action;
+use crate::model::{Action, Secret, secrets_in};
 use crate::oracle::{Check, violation};
-
-/// Long enough that random bytes are unique.
-const MARK_BYTES: usize = 12;
 
 /// The most steps of one purge, and the time that each takes, in milliseconds.
 const STEPS_MAX: usize = 20_000;
@@ -23,17 +21,20 @@ const STEP_MS: u64 = 500;
 /// The shortest time that a purge waits for readers, in milliseconds.
 const READERS_MS: u64 = 1_000;
 
-type Mark = [u8; MARK_BYTES];
+/// It is long enough that random bytes are unique.
+type Mark = Secret;
 
-/// The first bytes of all binary messages that were ever queued.
+/// The first bytes of all binary messages that were ever queued, and all their secrets.
 #[derive(Clone, Default)]
 pub(super) struct Marks(Arc<Mutex<BTreeSet<Mark>>>);
 
 impl Marks {
     pub(super) fn add(&self, group: &[Logged]) {
         let payloads = group.iter().filter_map(|logged| logged.data.as_ref());
-        let marks = payloads.filter_map(|data| data.messages.bytes.first_chunk().copied());
-        self.0.lock().extend(marks.filter(|mark: &Mark| !mark.is_ascii()));
+        for bytes in payloads.map(|data| &data.messages.bytes) {
+            let first = bytes.first_chunk().filter(|mark: &&Mark| !mark.is_ascii());
+            self.0.lock().extend(first.into_iter().chain(secrets_in(bytes)));
+        }
     }
 }
 
@@ -165,6 +166,16 @@ impl World {
         {
             drop(self.disk.create("cut/left").and_then(|file| file.write_at(bytes, 0)));
         }
+        let mut redacted = self.history.live.redacted_secrets();
+        redacted.retain(|secret| deleted.contains(secret));
+        if before.iter().any(|(_, bytes)| secrets_in(bytes).any(|it| redacted.contains(it))) {
+            self.sometimes("purge erased redacted bytes");
+        }
+        if self.bug == Some(Bug::PurgeLeavesRedactedBytes)
+            && let Some(secret) = redacted.first()
+        {
+            drop(self.disk.create("cut/left").and_then(|file| file.write_at(secret, 0)));
+        }
         // No mark is ASCII, so the zeroes of a file need no lookup.
         let is_deleted = |window: &Mark| !window.is_ascii() && deleted.contains(window);
         let has_mark = |bytes: &[u8]| bytes.array_windows().any(is_deleted);
@@ -175,7 +186,7 @@ impl World {
         let is_cut = |path: &str| path.starts_with("cut/0");
         for (path, bytes) in self.disk.contents().iter().filter(|(path, _)| !is_cut(path)) {
             if has_mark(bytes) {
-                return violation!("{path} has a deleted message after a purge");
+                return violation!("{path} has deleted or redacted bytes after a purge");
             }
         }
         Ok(())
@@ -184,8 +195,8 @@ impl World {
     /// The marks that no client can read.
     fn deleted_marks(&self) -> HashSet<Mark> {
         let mut marks: HashSet<Mark> = self.marks.0.lock().iter().copied().collect();
-        for stream in self.history.live.streams.values().filter(|stream| !stream.hidden) {
-            for readable in stream.messages[stream.first..].concat().array_windows() {
+        for bytes in self.history.live.readable_bytes() {
+            for readable in bytes.array_windows() {
                 marks.remove(readable);
             }
         }

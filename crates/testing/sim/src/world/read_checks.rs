@@ -3,11 +3,13 @@
 use std::task::{Context, Waker};
 
 use headwater_core::ids::{Offset, StreamName};
+use headwater_core::masks::Masks;
 use headwater_core::stream::read::StreamMetadata;
 use headwater_storage::Kind;
 
 use super::act::code;
 use super::{SlowRead, Watched, World};
+use crate::bug::Bug;
 use crate::model::{Age, Life};
 use crate::oracle::{self, Check, Expected, violation};
 
@@ -80,7 +82,10 @@ impl World {
             }
             return Ok(());
         }
-        let Some(metadata) = self.checked_metadata(&name)? else { return Ok(()) };
+        let Some(mut metadata) = self.checked_metadata(&name)? else { return Ok(()) };
+        if self.bug == Some(Bug::ReadIgnoresRedaction) {
+            metadata.masks = Masks::default();
+        }
         let Some(stream) = self.history.live.streams.get(&name).cloned() else { return Ok(()) };
         let span = stream.next() - stream.first;
         let from = stream.first + if self.rng.one_in(2) { 0 } else { self.rng.index(span + 1) };

@@ -1,7 +1,7 @@
 //! The rare events that simulations count.
 
 /// Rare events that a large number of seeds must reach. Without them, a run proves little.
-pub const SOMETIMES: [&str; 102] = [
+pub const SOMETIMES: [&str; 108] = [
     "ack inside a message",
     "ack skipped a stream",
     "answered after several in one frame",
@@ -49,6 +49,7 @@ pub const SOMETIMES: [&str; 102] = [
     "producer limit reached",
     "purge ended a read of deleted data",
     "purge erased data",
+    "purge erased redacted bytes",
     "purge interrupted",
     "purge resumed",
     "quota reached",
@@ -58,6 +59,10 @@ pub const SOMETIMES: [&str; 102] = [
     "read before an uncommitted trim",
     "read before another uncommitted change",
     "reads logged",
+    "redaction blocked by a snapshot",
+    "redaction dropped a snapshot",
+    "redaction of a deleted source",
+    "redaction of several streams",
     "removed in the background",
     "removed with the last fork",
     "replayed state compared",
@@ -75,6 +80,7 @@ pub const SOMETIMES: [&str; 102] = [
     "rule trimmed to its limits",
     "secondary wake event",
     "segment replaced",
+    "segment written before a redaction is durable",
     "segment written under disk pressure",
     "segment written",
     "segments merged",

@@ -1,9 +1,10 @@
 //! The checks after the last split. A fresh node of each cluster must have all that clients have
-//! seen of its buckets, and after a purge nothing of the others.
+//! seen of its buckets, and after a purge nothing of the others, and no redacted secret.
+
+use std::collections::BTreeSet;
 
 use headwater_core::ids::StreamName;
 use headwater_core::stream::read::StreamMetadata;
-use headwater_replication::layout::{FileName, Part};
 
 use super::pool;
 use super::process::Process;
@@ -14,7 +15,6 @@ use super::shared::ClusterNo;
 use super::world::World;
 use crate::cluster::env::Env;
 use crate::cluster::network::LATE_MAX;
-use crate::cluster::task::Micros;
 use crate::oracle::{Check, violation};
 
 pub(super) fn check(world: &mut World) -> Check {
@@ -33,10 +33,18 @@ fn check_cluster(world: &mut World, cluster: ClusterNo) -> Check {
     world.run_until("a fresh owner", |_| fresh.is_serving.get())?;
     let (own, foreign): (Vec<_>, Vec<_>) =
         BUCKETS.into_iter().partition(|it| world.shared.home(it) == cluster);
+    let redacted = fresh.redacted_secrets();
+    let had_secret = object_with(fresh.env(), &redacted).is_some();
     let purges = &fresh.engine().purges;
     let requested_at = purges.request();
     let is_purged = |_: &_| purges.status().oldest_deletion.is_none_or(|it| it > requested_at);
     world.run_until("the end of a purge", is_purged)?;
+    if let Some(key) = object_with(fresh.env(), &redacted) {
+        return violation!("after its purge, cluster {cluster} has a redacted secret in {key}");
+    }
+    if had_secret {
+        fresh.env().count("split: purge erased redacted bytes");
+    }
     for bucket in own {
         world.run_client(&fresh, "the data", move |it| it.check_bucket(bucket))?;
         let is_woken = |it: &World| it.shared.seen.borrow().woken.contains(&bucket_id(bucket));
@@ -47,7 +55,8 @@ fn check_cluster(world: &mut World, cluster: ClusterNo) -> Check {
         if fresh.engine().bucket_now(&bucket_id(bucket)).is_some_and(|it| !it.listed.is_empty()) {
             return violation!("cluster {cluster} has kept streams of {bucket}");
         }
-        if let Some(key) = object_with(fresh.env(), &marker(&name_in(bucket, LOGS[0]))) {
+        let markers = [marker(&name_in(bucket, LOGS[0]))].into();
+        if let Some(key) = object_with(fresh.env(), &markers) {
             return violation!("after its purge, cluster {cluster} has data of {bucket} in {key}");
         }
     }
@@ -77,6 +86,7 @@ impl Process {
                 env.fail(format!("missing: the snapshot of {} is {body:?}", name.key()));
             }
         }
+        self.check_secrets(bucket)?;
         let forks = seen.borrow().forks.clone();
         let mut forks = forks.iter().filter(|(name, _)| name.bucket_str() == bucket);
         forks.try_for_each(|(name, source)| self.check_fork(name, source))
@@ -90,7 +100,7 @@ impl Process {
         self.env().report(count_batches(source, &content)).map(drop)
     }
 
-    fn content(&self, metadata: &StreamMetadata) -> Option<Vec<u8>> {
+    pub(super) fn content(&self, metadata: &StreamMetadata) -> Option<Vec<u8>> {
         let mut reader = self.engine().log.range(metadata, metadata.retained, metadata.tail);
         let mut content = Vec::new();
         while let Some(chunk) =
@@ -102,15 +112,9 @@ impl Process {
     }
 }
 
-/// The key of an object that contains `marker`, even in compressed pages.
-fn object_with(env: &Env, marker: &str) -> Option<String> {
-    let bucket = env.bucket.lock();
-    let checksum_id = bucket.newest.as_ref()?.checksum_id();
-    let mut keys = bucket.list("", "", Micros::MAX).into_iter().map(|it| it.key);
-    keys.find(|key| {
-        let object = bucket.get(key).unwrap_or_default();
-        let decode = |(name, part)| Part::new(checksum_id, name, part).check(&object).data;
-        let bytes = FileName::of_key(key).map_or_else(|| object.to_vec(), decode);
-        bytes.windows(marker.len()).any(|it| it == marker.as_bytes())
-    })
+/// The key of an object that contains one of `texts`, which have the same length.
+fn object_with(env: &Env, texts: &BTreeSet<String>) -> Option<String> {
+    let len = texts.first()?.len();
+    let is_wanted = |window: &[u8]| texts.iter().any(|text| text.as_bytes() == window);
+    env.bucket.lock().object_with(|bytes| bytes.windows(len).any(is_wanted))
 }

@@ -24,7 +24,7 @@ use headwater_engine::{EngineError, Outcome, SnapshotUpload, SubscriptionLimits}
 
 use super::config::Bug;
 use super::process::Process;
-use super::seen::{BUCKETS, LOGS, PRODUCERS, SCRATCH, bucket_id, name_in, snapshot_at};
+use super::seen::{BUCKETS, LOGS, PRODUCERS, SCRATCH, SECRETS, bucket_id, name_in, snapshot_at};
 use crate::cluster::task::{self, MS};
 use crate::evidence;
 use crate::pools::Term;
@@ -42,6 +42,11 @@ impl Process {
                 let id = self.engine().peek(&name)?.id;
                 self.shared.seen.borrow_mut().created(name, id);
             }
+            if self.shared.has_redactions {
+                self.create(bucket, Create::new(name_in(bucket, SECRETS)))?;
+                let streams = &mut self.shared.seen.borrow_mut().secret_streams;
+                streams.insert(name_in(bucket, SECRETS), bucket);
+            }
             let body = br#"{"type":"webhook","webhook":{"url":"https://a.example"},"pattern":"*"}"#;
             let config = SubscriptionBody::parse(&id, body).ok()?.config().ok()?;
             let (created_at, secret, server_url) = (NodeTime(0), Secret([0; 32]), String::new());
@@ -58,6 +63,15 @@ impl Process {
         self.engine().subscriptions.start(SubscriptionLimits::default());
         if self.shared.config.has_pool || self.shared.has(Bug::WakeBeforeDurable) {
             self.start_pool_clients();
+        }
+        if self.shared.has_redactions {
+            self.repeat(80 * MS, |process| {
+                let bucket = process.env().pick(&BUCKETS);
+                if process.shared.has_clients.get() {
+                    process.spawn(move |process| process.use_secrets(bucket).unwrap_or_default());
+                }
+                Ok(false)
+            });
         }
         self.repeat(200 * MS, |process| Ok(process.notify()));
         self.repeat(self.env().setup.write_interval, |process| {
@@ -239,11 +253,15 @@ impl Process {
         self.shared.seen.borrow_mut().woken.insert(bucket);
     }
 
-    fn create(&self, bucket: &str, create: Create) -> Option<()> {
+    pub(super) fn create(&self, bucket: &str, create: Create) -> Option<()> {
         self.submit(bucket, &Command::Create(Box::new(create)))?.ok().map(drop)
     }
 
-    fn submit(&self, bucket: &str, command: &Command) -> Option<Result<Receipt, Refusal>> {
+    pub(super) fn submit(
+        &self,
+        bucket: &str,
+        command: &Command,
+    ) -> Option<Result<Receipt, Refusal>> {
         self.request(bucket, || {
             let mut pending = self.engine().submit(command).ok()?;
             match wait(|| Ok(pending.poll()?.cloned()))? {
@@ -255,7 +273,7 @@ impl Process {
     }
 
     /// Sends a request for a bucket. Only its home may answer, unless it refuses for the split.
-    fn request<T>(
+    pub(super) fn request<T>(
         &self,
         bucket: &str,
         send: impl FnOnce() -> Option<Result<T, Refusal>>,
@@ -274,26 +292,26 @@ impl Process {
         None
     }
 
-    fn is_home(&self, bucket: &str) -> bool {
+    pub(super) fn is_home(&self, bucket: &str) -> bool {
         self.shared.home(bucket) == self.cluster
     }
 
-    fn fail<T>(&self, text: String) -> Option<T> {
+    pub(super) fn fail<T>(&self, text: String) -> Option<T> {
         self.env().fail(text);
         None
     }
 }
 
-fn plain_append(name: StreamName, message: String) -> Append {
+pub(super) fn plain_append(name: StreamName, message: String) -> Append {
     Append::new(name, Some(ContentType::default()), Body::Message(message.into()))
 }
 
-fn fork_of(source: StreamName) -> Fork {
+pub(super) fn fork_of(source: StreamName) -> Fork {
     Fork { source, anchor: Anchor::Tail, sub_offset: 0, evidence: None }
 }
 
 /// Waits for an answer. `None` if the outcome is unknown.
-fn wait<T>(mut poll: impl FnMut() -> Result<Option<T>, EngineError>) -> Option<T> {
+pub(super) fn wait<T>(mut poll: impl FnMut() -> Result<Option<T>, EngineError>) -> Option<T> {
     let mut pause = 10 * MS;
     loop {
         match poll() {

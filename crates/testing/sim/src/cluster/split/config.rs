@@ -42,11 +42,13 @@ pub enum Bug {
     DropBeforeAudit,
     /// A worker of the pool gets its wake before the lease is durable.
     WakeBeforeDurable,
+    /// A redaction is acknowledged, and has no effect.
+    RedactionLost,
 }
 
 impl Bug {
     /// All bugs.
-    pub const ALL: [Self; 7] = [
+    pub const ALL: [Self; 8] = [
         Self::ReadPassesFence,
         Self::ReadyBeforeLastSlot,
         Self::LiftWithoutAbandon,
@@ -54,5 +56,6 @@ impl Bug {
         Self::ForeignWake,
         Self::DropBeforeAudit,
         Self::WakeBeforeDurable,
+        Self::RedactionLost,
     ];
 }

@@ -57,7 +57,9 @@ fn split(world: &mut World, planned: Move) -> Check {
     }
     run_with_faults(world, "the end of the split", |it| {
         is_closed(it, planned.source) && is_closed(it, planned.target)
-    })
+    })?;
+    // An open split blocks redactions.
+    if world.shared.has_redactions { world.run_for(2 * SECOND) } else { Ok(()) }
 }
 
 fn cancel(world: &mut World, planned: Move) -> Check {

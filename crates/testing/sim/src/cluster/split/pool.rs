@@ -79,7 +79,7 @@ impl Process {
         is_allowed
     }
 
-    fn store_declares(&self, features: Features) -> bool {
+    pub(super) fn store_declares(&self, features: Features) -> bool {
         self.env()
             .bucket
             .lock()

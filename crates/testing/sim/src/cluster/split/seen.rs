@@ -16,6 +16,8 @@ pub(super) const BUCKETS: [&str; 3] = ["acme", "beta", "corp"];
 pub(super) const LOGS: [&str; 2] = ["private", "forked"];
 /// A stream that comes, goes and expires.
 pub(super) const SCRATCH: &str = "scratch";
+/// A stream whose messages are redacted, in the simulations that do that.
+pub(super) const SECRETS: &str = "secrets";
 pub(super) const PRODUCERS: [&str; 2] = ["ann", "bob"];
 const MESSAGE_BYTES: usize = 150;
 
@@ -61,6 +63,12 @@ pub(super) struct Seen {
     pub(super) forks: BTreeMap<StreamName, StreamName>,
     /// The bucket of each key that was created, and whether it is valid, if clients know that.
     pub(super) keys: BTreeMap<KeyId, (&'static str, Option<bool>)>,
+    /// The streams with secrets, each with the bucket to which those were written.
+    pub(super) secret_streams: BTreeMap<StreamName, &'static str>,
+    /// The numbers of the secrets for which a redaction was sent.
+    pub(super) redactions_sent: BTreeSet<u64>,
+    /// Each bucket that an acknowledged redaction has reached, with the number of its secret.
+    pub(super) redacted: BTreeSet<(&'static str, u64)>,
     /// The buckets whose subscriptions were woken.
     pub(super) woken: BTreeSet<BucketId>,
     /// What each owner had at its fence: by the URL of the target, epoch and deciding version.

@@ -42,6 +42,7 @@ pub(super) struct Shared {
     pub(super) wish: Cell<Wish>,
     pub(super) seen: RefCell<Seen>,
     pub(super) has_clients: Cell<bool>,
+    pub(super) has_redactions: bool,
     /// Whether a process counts its requests for [`Config::death`].
     pub(super) has_planned_death: Cell<bool>,
     pub(super) pool_history: Rc<RefCell<History>>,
@@ -58,7 +59,7 @@ impl Move {
 }
 
 impl Shared {
-    pub(super) fn new(envs: Envs, config: Config) -> Self {
+    pub(super) fn new(envs: Envs, config: Config, has_redactions: bool) -> Self {
         let (spawned, moves, wish, seen, has_clients, has_planned_death) = Default::default();
         let (pool_history, pool_home) = Default::default();
         Self {
@@ -69,6 +70,7 @@ impl Shared {
             wish,
             seen,
             has_clients,
+            has_redactions,
             has_planned_death,
             pool_history,
             pool_home,

@@ -6,7 +6,7 @@ use std::collections::btree_map::OccupiedEntry;
 use std::rc::Rc;
 use std::sync::Arc;
 
-use super::config::Config;
+use super::config::{Bug, Config};
 use super::process::{Hooks, Process};
 use super::shared::{ClusterNo, Shared};
 use crate::cluster::env::Env;
@@ -14,6 +14,7 @@ use crate::cluster::host::Host;
 use crate::cluster::setup::Setup;
 use crate::cluster::task::{MS, Micros, SECOND, Task};
 use crate::oracle::{Check, violation};
+use crate::workload::has_redactions;
 
 /// Without faults, nothing may take longer than this.
 const WAIT_MAX: Micros = 120 * SECOND;
@@ -33,7 +34,9 @@ impl World {
         let of_cluster = crate::cluster::Config { lines: config.lines, ..Default::default() };
         let first = Env::new(Setup::random(seed), of_cluster);
         let [second, third] = [(); 2].map(|()| first.sibling(Setup::random(seed)));
-        let shared = Rc::new(Shared::new([first, second, third].map(Arc::new), config));
+        let is_chosen = has_redactions(seed) && !config.has_pool;
+        let redacts = config.bug.map_or(is_chosen, |bug| bug == Bug::RedactionLost);
+        let shared = Rc::new(Shared::new([first, second, third].map(Arc::new), config, redacts));
         Self { shared, processes: BTreeMap::new(), queue: BTreeMap::new(), sleeps: 0, starts: 0 }
     }
 
