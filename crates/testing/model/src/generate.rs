@@ -8,6 +8,7 @@ use crate::rng::Rng;
 pub mod mixed;
 mod multi;
 pub mod pool;
+pub mod redaction;
 mod scope;
 pub mod subscription;
 pub mod usage;
@@ -62,16 +63,25 @@ pub fn ask(rng: &mut Rng<'_>, model: &Model, tag: &str) -> Ask {
     ask
 }
 
-/// Adds the parameters that every request on a stream can have.
+/// Adds the parameters that every request on a stream can have, or turns it into a redaction.
 fn parameters(rng: &mut Rng<'_>, ask: &mut Ask, model: &Model) {
     let Some(id) = &ask.stream else { return };
-    let stream = model.streams.get(&key(ask.surface, &ask.bucket, id));
+    let key = key(ask.surface, &ask.bucket, id);
+    let stream = model.streams.get(&key);
     let earlier: Vec<&str> = model.incarnations.iter().map(String::as_str).chain([""]).collect();
     match (rng.below(100), stream) {
         (1, _) => ask.query.push((rng.pick(&["ephemeral", "awareness"]), "p".to_owned())),
         (2..5, _) => ask.query.push(("incarnation", rng.pick(&earlier).to_owned())),
         (5..25, Some(stream)) => ask.query.push(("incarnation", stream.incarnation.clone())),
+        (25..55, Some(stream)) if !stream.earlier_incarnations().is_empty() => {
+            let revisions: Vec<_> = stream.earlier_incarnations().iter().collect();
+            ask.query.push(("incarnation", rng.pick(&revisions).clone()));
+        }
+        (92.., Some(stream)) if stream.tail() > 0 => redaction::replace(rng, ask, stream, model),
         _ => {}
+    }
+    if model.has_two_faults(ask, &key) {
+        ask.query.retain(|(name, _)| *name != "incarnation");
     }
 }
 

@@ -93,6 +93,14 @@ pub enum InjectedFault {
     NoAttempts,
     /// The ack of a single wake sets no alarm.
     NoAlarms,
+    /// A redaction leaves the last byte of a long range.
+    ShorterRange,
+    /// `keep_snapshots` is ignored.
+    NoKeptSnapshots,
+    /// The entity tag of a read stays the same after a redaction.
+    TagWithoutRevision,
+    /// A refusal does not say that a redaction is its cause.
+    NoRedactedMember,
 }
 
 impl InjectedFault {
@@ -145,6 +153,14 @@ impl InjectedFault {
     pub const POOLS: [Self; 4] =
         [Self::NoFence, Self::NoClaimLimit, Self::NoAttempts, Self::NoAlarms];
 
+    /// The faults that need cases with redactions.
+    pub const REDACTIONS: [Self; 4] = [
+        Self::ShorterRange,
+        Self::NoKeptSnapshots,
+        Self::TagWithoutRevision,
+        Self::NoRedactedMember,
+    ];
+
     /// Returns the settings that the server gets instead of the model's.
     pub fn settings(self, settings: Settings) -> Settings {
         match self {
@@ -192,6 +208,12 @@ impl InjectedFault {
                     *limit = json!(2);
                 }
             }),
+            Self::ShorterRange => edit(&mut ask.body, "/ranges/0/length", |length| {
+                if let Some(bytes @ 2..) = length.as_u64() {
+                    *length = json!(bytes - 1);
+                }
+            }),
+            Self::NoKeptSnapshots => edit(&mut ask.body, "/keep_snapshots", |it| *it = json!([])),
             Self::NoSequence => without(&mut ask, "Stream-Seq"),
             Self::NoRecordMatch => without(&mut ask, "Stream-Record-Match"),
             Self::NoIfMatch => without(&mut ask, "If-Match"),
@@ -239,6 +261,14 @@ impl InjectedFault {
                 edit(&mut answer.body, "/streams/0/discarded", |gap| *gap = Value::Null);
             }
             Self::NoAttempts => edit(&mut answer.body, "/wakes/0/attempt", |it| *it = json!(1)),
+            Self::TagWithoutRevision if ask.method == "GET" => {
+                for (_, tag) in answer.headers.iter_mut().filter(|(name, _)| *name == "etag") {
+                    if let Some((start, rest)) = tag.split_once('.') {
+                        *tag = format!("{start}{}", rest.trim_start_matches(char::is_alphanumeric));
+                    }
+                }
+            }
+            Self::NoRedactedMember => edit(&mut answer.body, "/redacted", |it| *it = Value::Null),
             Self::AlwaysActive => edit(&mut answer.body, "/status", |status| {
                 if status == "failed" {
                     *status = json!("active");

@@ -11,7 +11,8 @@
 //! Gaps: background work runs only between requests, and a crash loses no write. There is no
 //! `--paused` and no limit of links, and there are too few streams to fill a wake. A write soon
 //! after a start may end one delay of a stalled subscription. No claim waits, and a case has either
-//! pools or other subscriptions.
+//! pools or other subscriptions. No request is in flight during a redaction, and none reaches its
+//! limits of ranges and streams.
 
 pub mod ask;
 pub mod check;
@@ -23,5 +24,6 @@ pub mod injected_fault;
 pub mod json;
 pub mod mixed;
 pub mod model;
+pub mod ranges;
 pub mod receiver;
 pub mod rng;

@@ -60,6 +60,9 @@ struct Kind {
     /// Mixed cases with pools and leased writes, restores and the fences of splits.
     #[arg(long, conflicts_with_all = ["mixed", "usage", "split", "keys"])]
     pools: bool,
+    /// Mixed cases with many forks and redactions, and every form of read around each redaction.
+    #[arg(long, conflicts_with_all = ["mixed", "usage", "split", "keys", "pools"])]
+    redactions: bool,
     /// Random requests in a case [default: 40, or 100 with one of the flags above].
     #[arg(long)]
     steps: Option<u64>,
@@ -77,6 +80,7 @@ impl Kind {
             (self.split, Workload::Split),
             (self.keys, Workload::Keys),
             (self.pools, Workload::Pools),
+            (self.redactions, Workload::Redactions),
         ];
         flags.into_iter().find_map(|(is_set, workload)| is_set.then_some(workload))
     }

@@ -18,6 +18,7 @@ mod case;
 mod host;
 mod keys;
 mod progress;
+mod redactions;
 mod split;
 mod usage;
 
@@ -37,6 +38,8 @@ pub enum Workload {
     Pools,
     /// New and repeated keys on a stream with about 10,000, while the free memory changes.
     Keys,
+    /// Like `Mixed` or `Pools`, with many forks and redactions, and all forms of read around them.
+    Redactions,
 }
 
 /// The result of [`run`].
@@ -88,6 +91,7 @@ fn run_case(
         Workload::Pools => pool_step,
         Workload::Usage => usage::step,
         Workload::Keys => keys::step,
+        Workload::Redactions => redaction_step,
     };
     let result = steps.try_for_each(|number| {
         let rng = &mut rng(number);
@@ -132,6 +136,11 @@ fn pool_step(case: &mut Case, rng: &mut Rng<'_>) -> Result<(), String> {
         _ => {}
     }
     step(case, rng)
+}
+
+fn redaction_step(case: &mut Case, rng: &mut Rng<'_>) -> Result<(), String> {
+    case.write_or_redact(rng)?;
+    if case.scope.has_pools { pool_step(case, rng) } else { step(case, rng) }
 }
 
 /// Reduces a failing case by leaving out steps, first many at a time.

@@ -22,6 +22,7 @@ mod metadata;
 mod multi;
 mod quota;
 mod read;
+mod redaction;
 mod restore;
 mod retention;
 mod rule;

@@ -104,6 +104,11 @@ fn add_condition(rng: &mut Rng<'_>, model: &Model, stream: Option<&Stream>, elem
         }
         _ => {}
     }
+    if let Some(earlier) = stream.and_then(|it| it.earlier_incarnations().last())
+        && rng.one_in(2)
+    {
+        element["incarnation"] = earlier.as_str().into();
+    }
 }
 
 /// Fills in the body of `POST /-/read`.

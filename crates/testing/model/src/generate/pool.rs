@@ -149,7 +149,8 @@ pub(super) fn add_lease(rng: &mut Rng<'_>, model: &Model, ask: &mut Ask) {
     let is_on_streams = ask.stream.is_some() || ask.resource == "append";
     // It never changes anything, and takes no conditions.
     let deletes_snapshot = ask.method == "DELETE" && !ask.resource.is_empty();
-    if is_on_streams && !deletes_snapshot && !model.wakes.is_empty() && rng.one_in(2) {
+    let takes_lease = is_on_streams && !deletes_snapshot && ask.resource != "redactions";
+    if takes_lease && !model.wakes.is_empty() && rng.one_in(2) {
         let recent = model.wakes.iter().rev().take(3).map(|wake| text(&wake.json["lease"]));
         head(ask, "Stream-Lease", rng.pick(&recent.collect::<Vec<_>>()).to_owned());
     }

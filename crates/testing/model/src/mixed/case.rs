@@ -59,7 +59,9 @@ impl Case {
         let replies = [&[Done][..], &[Accepted], &[Failed, Done, Failed, Failed, Failed, Accepted]];
         let receivers = replies.map(Receiver::start);
         let urls = receivers.each_ref().map(Receiver::url);
-        let scope = Scope { is_base: rng.one_in(5), has_pools: workload == Workload::Pools, urls };
+        let has_pools =
+            workload == Workload::Pools || (workload == Workload::Redactions && rng.one_in(2));
+        let scope = Scope { is_base: rng.one_in(5), has_pools, urls };
         model.settings.producers = rng.one_in(3).then_some(1);
         model.settings.access = if log_id % 5 < 3 { Access::Keys } else { Access::Open };
         if workload == Workload::Keys {

@@ -158,6 +158,7 @@ impl Model {
         fork.inherited = if source.record_at(fork.tail()).is_some() { fork.tail() } else { at };
         let inherited = fork.boundaries().partition_point(|end| *end < fork.inherited);
         fork.times = source.times.iter().take(inherited).copied().collect();
+        fork.redactions.bytes = source.redactions.bytes.range(..fork.inherited).copied().collect();
         fork.imported = source.imported;
         fork.retention.publishes =
             Vec::from_iter(fork.own_snapshot().map(|it| (self.now, it.offset)));

@@ -2,6 +2,7 @@
 
 use serde_json::Value;
 
+use super::identity::{accepts_earlier_revision, replaced};
 use super::{Answer, Model, key};
 use crate::ask::{Ask, Body, Expect, Surface};
 use crate::check;
@@ -12,8 +13,15 @@ impl Model {
         let key = ask.stream.as_ref().map(|id| key(ask.surface, &ask.bucket, id));
         let incarnation =
             |model: &mut Self| Some(model.stream(key.as_ref()?).ok()?.incarnation.clone());
-        let before = incarnation(self);
+        let is_outdated = key.as_ref().is_some_and(|key| self.names_earlier_revision(ask, key));
+        let mut before = incarnation(self);
         let expect = self.dispatch_with_lease(ask).unwrap_or_else(|refusal| refusal);
+        if ask.resource == "redactions" && matches!(expect.status, 200 | 410) {
+            before = None;
+        } else if is_outdated && accepts_earlier_revision(ask) && expect.body != replaced().body {
+            self.coverage.count("redaction: earlier revision is accepted", expect.status < 300);
+            before = before.and(ask.param("incarnation").map(str::to_owned));
+        }
         // A client without the permission learns nothing about the stream.
         let shown = before.or(incarnation(self)).filter(|_| expect.status != 401);
         let mut expect = expect.with_some("stream-incarnation", shown);
@@ -89,6 +97,7 @@ impl Model {
             ("PUT", "", None) => self.create(ask, key),
             ("POST", "", None) => self.append(ask, &key),
             ("POST", "append-batch", None) => self.batch(ask, &key),
+            ("POST", "redactions", None) => self.redact(ask, &key),
             ("GET", "", None) => self.read(ask, &key),
             ("GET", "download", None) => self.download(&key),
             ("HEAD", "", None) => self.head(&key),

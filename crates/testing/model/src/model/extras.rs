@@ -4,6 +4,7 @@ use serde_json::Value;
 
 use super::multi::merge;
 use super::quota::SnapshotRoom;
+use super::syntax::digest;
 use super::{
     Answer, At, Key, Model, Snapshot, Stream, check_content_type, offset, parse_number,
     parse_offset,
@@ -275,12 +276,4 @@ fn named(ask: &Ask, at: Option<&str>) -> Result<Named, Expect> {
         (None, Some(record)) => Ok(record),
         _ => Err(Expect::problem(400, "INVALID_OFFSET")),
     }
-}
-
-pub(super) fn digest(content_type: &str, body: &[u8]) -> String {
-    let mut hasher = blake3::Hasher::new();
-    hasher.update(&(content_type.len() as u64).to_le_bytes());
-    hasher.update(content_type.as_bytes());
-    hasher.update(body);
-    hasher.finalize().to_hex().to_string()
 }

@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 
 use serde_json::{Value, json};
 
+use super::identity::replaced;
 use super::{Answer, Key, Model, PAGE_BYTES, Settings, frames, offset};
 use crate::ask::{ANY, Ask, Body, Entry, Expect, Surface, Unread};
 use crate::check;
@@ -81,16 +82,26 @@ impl Model {
         for (element, key, single, permitted) in appends {
             let writes = after.streams.get(&key).map(|stream| stream.writes);
             let creates = element["create"] == true;
-            let answer = permitted.and_then(|()| after.append_or_create(&single, &key, creates));
+            let is_outdated = after.names_earlier_revision(&single, &key);
+            let answer = permitted.and_then(|()| {
+                if is_outdated && element["attrs"].is_object() && after.would_store(&single, &key) {
+                    return Err(replaced());
+                }
+                after.append_or_create(&single, &key, creates)
+            });
             let expect = match answer {
                 Err(refusal) if is_atomic => return Err(refusal),
                 Ok(expect) | Err(expect) => expect,
             };
             let mut result = result(&expect);
+            if is_outdated && expect.body == replaced().body {
+                result["redacted"] = true.into();
+            }
             if let Some(stream) = after.streams.get_mut(&key).filter(|_| expect.status < 300) {
                 stream.sends_outdated_tag = false;
                 let is_new = stream.incarnation == "*";
-                result["incarnation"] = if is_new { ANY } else { &stream.incarnation }.into();
+                let named = single.param("incarnation").unwrap_or(&stream.incarnation);
+                result["incarnation"] = if is_new { ANY } else { named }.into();
                 let part = Part { element, has_changed: writes != Some(stream.writes) };
                 if part.has_changed {
                     merge(&mut stream.attributes, &element["attrs"]);
@@ -112,6 +123,12 @@ impl Model {
         *self = after;
         self.coverage.count("atomic append is stored", is_atomic);
         Ok(Expect::json(200, json!({ "results": results })))
+    }
+
+    /// Whether an append would change its stream.
+    fn would_store(&self, single: &Ask, key: &Key) -> bool {
+        let mut trial = self.clone();
+        trial.append(single, key).is_ok() && trial.streams[key].writes > self.streams[key].writes
     }
 
     fn append_or_create(&mut self, single: &Ask, key: &Key, creates: bool) -> Answer {

@@ -42,6 +42,7 @@ impl Model {
         self.restart();
         for stream in self.streams.values_mut() {
             stream.tag = None;
+            stream.redactions.earlier_incarnations.clear();
         }
         self.feed_tokens.clear();
         self.coverage.count("usage: restore lowers a total", later.read_bytes != self.read_bytes);

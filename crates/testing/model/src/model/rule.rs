@@ -3,7 +3,7 @@
 
 use super::retention::{Retention, Rule, Verdict};
 use super::write::Conditions;
-use super::{Answer, Key, Model, Snapshot, Stream, extras};
+use super::{Answer, Key, Model, Snapshot, Stream};
 use crate::ask::{Ask, Expect};
 use crate::check;
 
@@ -149,16 +149,7 @@ impl Stream {
 
     fn trim_by_rule(&mut self, offset: u64) {
         if self.own_snapshot().is_none() {
-            let (content_type, body) = ("application/octet-stream".to_owned(), Vec::new());
-            let digest = extras::digest(&content_type, &body);
-            self.snapshot = Some(Snapshot {
-                offset,
-                digest,
-                is_needed: true,
-                is_placeholder: true,
-                content_type,
-                body,
-            });
+            self.snapshot = Some(Snapshot { offset, is_placeholder: true, ..Snapshot::empty() });
         }
         self.trim(offset);
     }

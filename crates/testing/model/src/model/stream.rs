@@ -1,13 +1,13 @@
 //! A stream: its messages, snapshot and producers, and the positions in it.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
 use serde_json::{Value, json};
 
 use super::Key;
 use super::retention::Retention;
-use super::syntax::media_type;
+use super::syntax::{digest, media_type};
 
 /// Lifetime of a stream, in milliseconds of the server's clock.
 #[derive(Debug, Clone, PartialEq)]
@@ -38,6 +38,27 @@ pub struct Snapshot {
     pub(super) is_placeholder: bool,
     pub(super) content_type: String,
     pub(super) body: Vec<u8>,
+}
+
+impl Snapshot {
+    /// A snapshot without bytes at offset 0.
+    pub(super) fn empty() -> Self {
+        let (content_type, body) = ("application/octet-stream".to_owned(), Vec::new());
+        let digest = digest(&content_type, &body);
+        Self { offset: 0, digest, is_needed: false, is_placeholder: false, content_type, body }
+    }
+}
+
+/// What redactions have done to a stream.
+#[derive(Debug, Clone, Default)]
+pub(super) struct Redactions {
+    /// The offsets of the overwritten bytes.
+    pub(super) bytes: BTreeSet<u64>,
+    /// The incarnation before each redaction.
+    pub(super) earlier_incarnations: Vec<String>,
+    /// The entity tags of the reads since the last redaction, and of those before it.
+    pub(super) read_tags: BTreeSet<String>,
+    pub(super) earlier_read_tags: BTreeSet<String>,
 }
 
 /// State of a producer.
@@ -102,6 +123,7 @@ pub struct Stream {
     pub(super) retention: Retention,
     /// The last run of wake events that only other wake events have caused.
     pub(super) secondary: Range<u64>,
+    pub(super) redactions: Redactions,
 }
 
 impl Stream {
@@ -140,6 +162,7 @@ impl Stream {
             imported: false,
             retention: Retention::default(),
             secondary: 0..0,
+            redactions: Redactions::default(),
         }
     }
 
@@ -166,6 +189,16 @@ impl Stream {
     /// Whether it is a fork.
     pub fn is_fork(&self) -> bool {
         self.forked_from.is_some()
+    }
+
+    /// Its incarnations before each redaction.
+    pub fn earlier_incarnations(&self) -> &[String] {
+        &self.redactions.earlier_incarnations
+    }
+
+    /// All messages from offset 0 on. JSON messages include their separator.
+    pub fn messages(&self) -> &[Vec<u8>] {
+        &self.messages
     }
 
     /// 0 and the end of each message.

@@ -1,4 +1,4 @@
-//! The syntax of offsets, numbers and content types in requests.
+//! The syntax of offsets, numbers, content types and digests.
 
 use crate::ask::{Ask, Expect};
 
@@ -44,4 +44,13 @@ pub(super) fn check_content_type(text: &str) -> Result<(), Expect> {
 /// Whether the request has `Stream-Closed: true`.
 pub(super) fn asks_to_close(ask: &Ask) -> bool {
     ask.header("stream-closed").is_some_and(|value| value.eq_ignore_ascii_case("true"))
+}
+
+/// The `Stream-Snapshot-Digest` of a snapshot.
+pub(super) fn digest(content_type: &str, body: &[u8]) -> String {
+    let mut hasher = blake3::Hasher::new();
+    hasher.update(&(content_type.len() as u64).to_le_bytes());
+    hasher.update(content_type.as_bytes());
+    hasher.update(body);
+    hasher.finalize().to_hex().to_string()
 }

@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 
-use super::identity::ANY_TAG;
+use super::identity::{ANY_TAG, replaced};
 use super::quota::bucket_full;
 use super::{
     Answer, Key, Model, Producer, Stream, asks_to_close, check_content_type, media_type, offset,
@@ -30,6 +30,14 @@ struct Append<'a> {
     free: u64,
     /// The most producers of the stream.
     producers_max: u32,
+}
+
+impl Append<'_> {
+    /// Whether it depends on what its writer has read.
+    fn has_condition(&self) -> bool {
+        let Conditions { if_match, if_none_match, expected_offset } = self.conditions;
+        if_match.or(if_none_match).or(expected_offset).is_some() || self.record_match.is_some()
+    }
 }
 
 /// Preconditions of a write. The generator uses at most one entity tag.
@@ -83,6 +91,7 @@ impl Model {
             }
         };
         self.check_permissions(ask, false)?;
+        let is_outdated = self.names_earlier_revision(ask, key);
         let stream = self.stream(key)?;
         let content_type = ask.header("content-type");
         if !ask.body.is_empty() {
@@ -101,6 +110,9 @@ impl Model {
             free,
             producers_max,
         };
+        if is_outdated && append.has_condition() && !stream.is_duplicate(&append, now) {
+            return Err(replaced());
+        }
         stream.append(&append, now)
     }
 
@@ -213,6 +225,12 @@ impl Stream {
         }
         self.check_record(append)?;
         self.accept(append, close_only, now)
+    }
+
+    /// Whether a producer has sent this append before.
+    fn is_duplicate(&self, append: &Append<'_>, now: u64) -> bool {
+        let mut trial = self.clone();
+        append.stamp.is_some() && trial.append(append, now).is_ok() && trial.writes == self.writes
     }
 
     fn check_records_exist(&self, append: &Append<'_>) -> Result<(), Expect> {

@@ -112,12 +112,23 @@ fn pool_cases_agree_and_reach_every_counted_situation() {
     assert!(reached == 21 || (is_quick() && reached > 0), "{counts:#?}");
 }
 
+#[test]
+fn redaction_cases_agree_and_reach_every_counted_situation() {
+    let cases = if is_quick() { 3 } else { 20 };
+    let Coverage(counts) = agree_on_cases(Workload::Redactions, 1, cases);
+    let of_redactions = counts.iter().filter(|(situation, _)| situation.starts_with("redaction: "));
+    let reached = of_redactions.filter(|(_, cases)| **cases > 0).count();
+    assert!(reached == 10 || (is_quick() && reached > 0), "{counts:#?}");
+}
+
 /// The same cases pass without a fault.
 #[test]
 fn mixed_cases_detect_every_injected_fault() {
     let of_mixed = InjectedFault::MIXED.map(|fault| (Workload::Mixed, fault));
     let of_pools = InjectedFault::POOLS.map(|fault| (Workload::Pools, fault));
-    for (workload, fault) in of_mixed.into_iter().chain(of_pools).step_by(stride()) {
+    let of_redactions = InjectedFault::REDACTIONS.map(|fault| (Workload::Redactions, fault));
+    let faults = of_mixed.into_iter().chain(of_pools).chain(of_redactions);
+    for (workload, fault) in faults.step_by(stride()) {
         let plan = Plan { seed: 1, steps: mixed::STEPS, fault: Some(fault) };
         assert!(
             !mixed::run(workload, &plan, 0, 50, 1).failures.is_empty(),

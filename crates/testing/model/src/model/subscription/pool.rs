@@ -41,7 +41,7 @@ pub struct Pool {
 #[derive(Debug, Clone)]
 pub(super) struct Stalls {
     count: u32,
-    last_worker: String,
+    last_worker: Option<String>,
     last_error: Value,
     retry_after_ms: Option<u64>,
 }
@@ -117,6 +117,16 @@ impl Pool {
         self.leases.clear();
     }
 
+    /// Forgets how the last turns have ended, and keeps the counts. Returns whether one of them had
+    /// an error.
+    pub(in crate::model) fn forget_errors(&mut self) -> bool {
+        let had_error = self.stalls.values().any(|stalls| !stalls.last_error.is_null());
+        for stalls in self.stalls.values_mut() {
+            (stalls.last_worker, stalls.last_error) = (None, Value::Null);
+        }
+        had_error
+    }
+
     pub(super) fn attempt(&self, id: u64) -> u32 {
         self.stalls.get(&id).map_or(0, |stalls| stalls.count) + 1
     }
@@ -158,7 +168,7 @@ impl Pool {
         if (has_moved || lease.has_handled_alarm) && last_error.is_null() && asked_ms.is_none() {
             return None;
         }
-        let (count, last_worker) = (self.attempt(lease.stream), lease.holder.clone());
+        let (count, last_worker) = (self.attempt(lease.stream), Some(lease.holder.clone()));
         let retry_after_ms = asked_ms.map(|ms| ms.min(RETRY_AFTER_MS_MAX));
         self.stalls.insert(lease.stream, Stalls { count, last_worker, last_error, retry_after_ms });
         let own = count.checked_sub(STALLS_FAILING).map(|earlier| delay_window(earlier, now));
