@@ -23,6 +23,7 @@ mod multipart;
 mod mutate;
 mod objects;
 mod panics;
+mod redaction;
 mod scan;
 mod scope;
 mod scope_list;
@@ -55,7 +56,7 @@ impl Target {
 }
 
 /// All targets.
-pub const TARGETS: [Target; 20] = [
+pub const TARGETS: [Target; 21] = [
     Target {
         name: "log",
         demand: "log files: decoded groups encode to the same bytes, and the core accepts them",
@@ -110,6 +111,11 @@ pub const TARGETS: [Target; 20] = [
         name: "state_offsets",
         demand: "State Protocol events: only the offset changes, however the bytes arrive",
         run: state_offsets::run,
+    },
+    Target {
+        name: "redaction",
+        demand: "ranges of a redaction: JSON keeps its structure, and text stays UTF-8",
+        run: redaction::run,
     },
     Target {
         name: "sse",

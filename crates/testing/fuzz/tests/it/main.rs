@@ -85,6 +85,6 @@ macro_rules! targets {
 
 targets! {
     log segment manifest checkpoint blob backup directory objects uplink
-    json state_offsets sse subscription scope scope_list multi multipart head
+    json state_offsets redaction sse subscription scope scope_list multi multipart head
     http session
 }
