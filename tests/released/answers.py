@@ -44,7 +44,7 @@ def includes(today: Answer, saved: Answer) -> bool:
 
 def of_any_directory(answer: Answer) -> Answer:
     """The answer without the id of the directory, with which each incarnation begins."""
-    return json.loads(re.sub(r'(?<=")[0-9a-f]{12,16}(?=-[0-9a-f]+\\?")', "", json.dumps(answer)))
+    return json.loads(re.sub(r'(?<=")[0-9a-f]{12,16}(?=-[0-9a-f.]+\\?")', "", json.dumps(answer)))
 
 
 def _is_document(answer: Answer) -> bool:

@@ -20,6 +20,8 @@ PRODUCER = " -H Producer-Id: p -H Producer-Epoch: 0 -H Producer-Seq: 0"
 TEN_YEARS_SECONDS = 315_360_000
 #: The time of an alarm that is never due, so that the saved responses stay true.
 YEAR_2120_MS = 4_733_510_400_000
+#: A redaction overwrites it.
+SECRET = "hunter2"
 STORE_FLAGS = ("--store-window", "1ms", "--store-delete-after", "1h")
 
 
@@ -41,6 +43,7 @@ class Freeze(FixtureTest):
         for request, answer in saved.items():
             # 421 is for a bucket of the other store.
             self.assertTrue(answer["status"] < 400 or answer["status"] == 421, (request, answer))
+            self.assertNotIn(SECRET, answer["body"], request)
 
     def freeze(self, kind, data, index):
         """Saves the responses that the binary gives when it opens the data."""
@@ -68,6 +71,7 @@ class Freeze(FixtureTest):
         subscription = {"type": "pull-wake", "pattern": "job-*", "wake_stream": "wakes"}
         pool = {"type": "pool", "pattern": "inbox.*", "lease_ttl_ms": 600_000}
         alarm = {"cursors": [{"stream": "inbox.b", "offset": "now", "alarm_at_ms": YEAR_2120_MS}]}
+        redaction = {"ranges": [{"offset": 1, "length": len(SECRET)}]}
         for write, rest in [
             (f"PUT /-/limits/{bucket}", '-d {"max_streams":100}'),
             (f"PUT /{bucket}/orders", f'-H Stream-Attrs: {{"of":"{bucket}"}} -d ["{bucket}",2]'),
@@ -81,11 +85,14 @@ class Freeze(FixtureTest):
             (f"POST /-/subscriptions/{bucket}/agents/claim", '-d {"worker":"w","limit":1}'),
             (f"PUT /{bucket}/inbox.b", "-d 1"),
             (f"POST /-/subscriptions/{bucket}/agents/seek", f"-d {json.dumps(alarm)}"),
-            (f"PUT /{bucket}/note", '-d "pin"'),
-            (f"POST /{bucket}/note/redactions", '-d {"ranges":[{"offset":1,"length":3}]}'),
+            (f"PUT /{bucket}/chat", f'-d ["{SECRET}!","ok"]'),
+            (f"PUT /{bucket}/chat/snapshot?record=2", f'-d "{SECRET}"'),
+            (f"PUT /{bucket}/chat-fork", f"-H Stream-Forked-From: /{bucket}/chat -d 1"),
+            (f"POST /{bucket}/chat/redactions", f"-d {json.dumps(redaction)}"),
         ]:
             self.send(server, f"{write}{AS_ROOT}{JSON} {rest}")
-        paths = ["streams", "orders", "orders/attrs", "orders/bootstrap", "fork", "note"]
+        paths = ["streams", "orders", "orders/attrs", "orders/bootstrap", "fork"]
+        paths += ["chat", "chat/bootstrap", "chat-fork"]
         paths = [f"/{bucket}/{path}" for path in paths]
         paths += [f"/-/limits/{bucket}"]
         paths += [f"/-/subscriptions/{bucket}/{name}" for name in ("jobs", "agents")]
