@@ -9,8 +9,9 @@
 //! - [`message`] generates self-describing content, and [`content`] finds it in responses.
 //! - [`producer`], [`plain`], [`reader`], [`lifecycle`], [`publisher`] and [`tenant`] are the
 //!   workers. [`judge`] checks their responses.
-//! - [`events`] checks subscriptions and retention rules, [`pool`] the leases of a pool, and
-//!   [`follower`] the change feed. Their workers repeat an [`attempt`].
+//! - [`events`] checks subscriptions and retention rules, [`pool`] the leases of a pool,
+//!   [`follower`] the change feed, and [`redactor`] redactions. Their workers repeat an
+//!   [`attempt`].
 //! - [`audit`], [`bootstrap`] and [`listing`] check all data after a restart. [`deleted_streams`]
 //!   tracks deleted streams.
 //! - [`process`] controls the server's process, [`http`] sends requests to the [`addresses`].
@@ -38,6 +39,7 @@ pub mod producer;
 pub mod publisher;
 pub mod reader;
 pub mod record;
+pub mod redactor;
 pub mod rng;
 pub mod run;
 pub mod single;

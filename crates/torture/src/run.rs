@@ -1,6 +1,7 @@
 //! Runs the rounds. Each has a fault under load, and is followed by an audit.
 
 use std::ops::RangeInclusive;
+use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
@@ -23,6 +24,7 @@ use crate::process::Launch;
 use crate::producer::Producer;
 use crate::publisher;
 use crate::reader::{Mode, Reader};
+use crate::redactor::{self, Redactor};
 use crate::rng::Rng;
 use crate::tenant::{TTL_BUCKET, Tenant};
 use crate::world::World;
@@ -72,9 +74,14 @@ pub trait Deployment {
     /// The command line of each server.
     fn launches(&self) -> Vec<&Launch>;
 
-    /// Whether a node will start with an older binary, which may not know pools or alarms.
+    /// Whether a node will start with an older binary, which may lack the newest features.
     fn has_old_node(&self) -> bool {
         false
+    }
+
+    /// The directory with all stored data, unless an object store has them.
+    fn data_dir(&self) -> Option<PathBuf> {
+        None
     }
 
     /// Returns when a server answers, and no earlier request can have an effect any more.
@@ -107,6 +114,7 @@ struct Workers<'a> {
     event_writer: EventWriter<'a>,
     pool: &'a Pool,
     lease_holders: Vec<PoolWorker<'a>>,
+    redactor: Redactor,
 }
 
 impl<'a> Workers<'a> {
@@ -128,6 +136,7 @@ impl<'a> Workers<'a> {
             event_writer: EventWriter::new(events),
             pool,
             lease_holders: (0..POOL_WORKERS).map(|_| PoolWorker::new(pool)).collect(),
+            redactor: Redactor::default(),
         }
     }
 
@@ -139,6 +148,7 @@ impl<'a> Workers<'a> {
         audit(world, client, rng);
         self.tenant.audit(world, client);
         world.require("pool, audit", self.pool.audit(client));
+        world.require("redactor, audit", self.redactor.audit(world, client, last));
         self.deleted.audit(world, client, rng);
         self.followers.iter_mut().for_each(|follower| follower.audit(world, client));
         for producer in &mut self.producers {
@@ -167,6 +177,7 @@ impl<'a> Workers<'a> {
         for worker in &mut self.lease_holders {
             workers.push(Box::new(|rng| worker.work(round, rng)));
         }
+        workers.push(Box::new(|rng| self.redactor.work(round, rng)));
         thread::scope(|scope| {
             for (no, work) in (1..).zip(workers) {
                 scope.spawn(move || work(Rng::of(seed, &[4, number, no])));
@@ -249,6 +260,7 @@ fn turn<D: Deployment>(
         set_up(&mut Client::new(addresses), subscribers).map_err(|Breach(what)| what)?;
     }
     if !servers.has_old_node() {
+        workers.redactor.is_enabled = true;
         world.require("pool", workers.pool.create(world, &mut Client::new(addresses)));
     }
     let over = AtomicBool::new(false);
@@ -265,6 +277,9 @@ fn turn<D: Deployment>(
             servers.abort();
             Ok(None)
         } else if last {
+            if let Some(data_dir) = servers.data_dir() {
+                world.require("redactor", workers.redactor.check_erasure(client, &data_dir));
+            }
             servers.terminate(world).map(|()| None)
         } else {
             servers.prepare_work(world).and_then(|()| {
@@ -291,7 +306,8 @@ pub(crate) fn check_log(world: &World, launch: &Launch) {
 
 /// Creates the buckets and the subscriptions.
 fn set_up(client: &mut Client, subscribers: &[Subscriber<'_>]) -> Checked {
-    for bucket in BUCKETS.into_iter().chain([TTL_BUCKET, events::BUCKET, pool::BUCKET]) {
+    let further = [TTL_BUCKET, events::BUCKET, pool::BUCKET, redactor::BUCKET];
+    for bucket in BUCKETS.into_iter().chain(further) {
         expect(client, &Request::new("PUT", format!("/{bucket}")), &[201])?;
     }
     Ok(subscribers.iter().try_for_each(|subscriber| subscriber.subscribe(client))?)

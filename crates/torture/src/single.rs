@@ -1,5 +1,6 @@
 //! One server on a local disk. Each round ends with a kill or a shutdown.
 
+use std::path::PathBuf;
 use std::thread;
 use std::time::Duration;
 
@@ -43,6 +44,10 @@ impl Deployment for Single {
 
     fn launches(&self) -> Vec<&Launch> {
         vec![&self.launch]
+    }
+
+    fn data_dir(&self) -> Option<PathBuf> {
+        Some(self.launch.data_dir.clone())
     }
 
     fn prepare_audit(&mut self, world: &World) -> Result<(), String> {

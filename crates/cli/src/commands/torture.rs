@@ -117,7 +117,7 @@ pub(crate) struct Args {
     #[arg(long, requires = "durable_in", conflicts_with_all = ["soak", "keep_going"])]
     split: bool,
     /// Start two nodes with this older binary. Each rolling restart upgrades one of them. The
-    /// pool is created only after that.
+    /// pool and the redactions begin only after that.
     #[arg(long, value_name = "FILE", requires = "soak")]
     old_binary: Option<PathBuf>,
 
@@ -354,6 +354,7 @@ fn report(world: &World, seed: u64, seconds: u64) -> Vec<Field> {
         ("leased_writes", count("leased writes")),
         ("fenced_writes", count("fenced writes")),
         ("alarms", count("alarms")),
+        ("redactions", count("redactions")),
     ]
 }
 

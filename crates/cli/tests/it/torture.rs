@@ -26,7 +26,7 @@ fn a_short_run_has_no_violations_and_writes_its_report() {
     let figure = |name: &str| output[name].as_u64().expect("a figure");
     assert!(figure("acked") > 0 && figure("kills") + figure("drains") == 3, "{output}");
     assert!(figure("ops") > figure("acked") / 8, "{output}");
-    for name in ["webhook_wakes", "pull_wakes", "changes", "trims", "leased_writes"] {
+    for name in ["webhook_wakes", "pull_wakes", "changes", "trims", "leased_writes", "redactions"] {
         assert!(figure(name) > 0, "{name}: {output}");
     }
     let written = std::fs::read_to_string(&file).expect("the report");
