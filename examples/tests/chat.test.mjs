@@ -5,6 +5,7 @@ import { rmSync, writeFileSync } from "node:fs"
 import { tmpdir } from "node:os"
 import { join } from "node:path"
 import { test } from "node:test"
+import { MASKED, redactAll, SECRET } from "../../tests/support/redact.mjs"
 import { screenshot, setUpWithKey, shows, startBackend } from "./support.mjs"
 
 /** Without a cache, each start would compile FastAPI. */
@@ -117,6 +118,40 @@ for (const [name, command] of Object.entries(BACKENDS)) {
     await second.reload()
     for (const page of [first, second])
       await shows(page, ".state", "Answer stopped", "Answer interrupted")
+  })
+
+  test(`${name}: open tabs go on after a redaction, and never send the text again`, async (t) => {
+    const { server, open, release, backend } = await start(t)
+    const redact = () => redactAll(`${server.url}/demo`, { token: process.env.HEADWATER_ROOT_KEY })
+    release()
+    const first = await open(backend.url)
+    await shows(first, "#status", "live")
+    const second = await open(first.url(), first.context())
+    async function converse(page, question, ...earlier) {
+      await ask(page, question)
+      const questions = [...earlier, question]
+      for (const tab of [first, second]) {
+        await shows(tab, ".question", ...questions)
+        await shows(tab, ".answer p", ...questions.map(answerTo))
+        await hasStatus(tab, "ready")
+      }
+    }
+    await converse(first, `Use ${SECRET} now`)
+    await converse(first, "Thanks", `Use ${SECRET} now`)
+
+    // The list of conversations and both answers have the text.
+    assert.equal((await redact()).length, 3)
+    const masked = `Use ${MASKED} now`
+    await shows(second, "nav button", "New conversation", masked)
+    // The model gets only what a page posts.
+    const sent = []
+    first.context().on("request", (request) => sent.push(request.postData() ?? ""))
+    await converse(second, "Go on", masked, "Thanks")
+    await converse(first, "And then?", masked, "Thanks", "Go on")
+    assert.equal(sent.filter((body) => body.includes(masked)).length, 2)
+    assert.ok(!sent.some((body) => body.includes(SECRET)))
+    assert.deepEqual(await redact(), [])
+    for (const page of [first, second]) await shows(page, "[role=alert]", "")
   })
 
   test(`${name}: SIGTERM lets a running answer end`, async (t) => {

@@ -109,7 +109,9 @@ class Operation:
         return self.headwater.bucket(self.bucket).subscription(self.subscription)
 
     def handle_of(self, path):
-        handle = self.headwater.stream(path).state(EVENTS, create=bool(self.create))
+        handle = self.headwater.stream(path).state(
+            EVENTS, create=bool(self.create), snapshot_every=self.snapshot_every
+        )
         return handles.setdefault((self.client, path), handle)
 
     def incoming(self):
@@ -247,12 +249,22 @@ class Operation:
             "events": [each.events for each in updated.results],
         }
 
+    async def do_state_follow(self):
+        async def show(loaded):
+            reply(id=self.id, item=loaded.state)
+
+        await self.each(self.handle_of(self.path).follow(retry_for=math.inf), show)
+
     async def do_project(self):
         async def show(batch):
-            reply(id=self.id, item={"stream": batch.stream_id, "messages": batch.messages})
+            item = {"stream": batch.stream_id, "messages": batch.messages}
+            if batch.deleted or batch.replaced:
+                item["change"] = "deleted" if batch.deleted else "replaced"
+            reply(id=self.id, item=item)
 
         batches = self.headwater.bucket(self.bucket).follow(
             prefix=self.prefix or "",
+            deletions=bool(self.deletions),
             retry_for=math.inf,
             on_caught_up=lambda: reply(id=self.id, item="caught_up"),
         )

@@ -225,6 +225,7 @@ async def test_a_second_tab_gets_only_the_messages_that_it_lacks(async_client):
     answer = (await chats.locate("chat", {"known": known}))["answer"]
     assert answer["start"] == {
         "previous": known,
+        "previousIncarnation": (await bucket.stream(f"answer-chat.{known}").head()).incarnation,
         "messages": [0, *questions("2")],
         "events": [{"type": "end", "reason": "complete"}],
         "offset": (await bucket.stream(f"answer-chat.{answer['id']}").head()).offset,

@@ -59,6 +59,9 @@ pub enum HeadwaterError {
         /// The stream that it is about, which `Display` names.
         #[doc(hidden)]
         stream: Option<Box<str>>,
+        /// With `STREAM_REPLACED`: the stream is the same, but a redaction has changed messages.
+        #[doc(hidden)]
+        redacted: bool,
     },
     /// No complete response arrived. A write may have been applied.
     Network(String),
@@ -126,6 +129,10 @@ impl HeadwaterError {
         self.code().is_some_and(|code| codes.contains(&code))
     }
 
+    pub(crate) fn is_redacted(&self) -> bool {
+        matches!(self, Self::Refused { redacted: true, .. })
+    }
+
     pub(crate) fn replaced() -> Self {
         Self::refused(409, REPLACED_CODE, "another stream has this name now".to_owned())
     }
@@ -149,8 +156,17 @@ impl HeadwaterError {
     }
 
     pub(crate) fn refused(status: u16, code: &str, detail: String) -> Self {
-        let code = Some(code.to_owned());
-        Self::Refused { status, code, detail, retry_after: None, source: None, stream: None }
+        Self::of_response(status, Some(code.to_owned()), detail, None)
+    }
+
+    pub(crate) fn of_response(
+        status: u16,
+        code: Option<String>,
+        detail: String,
+        retry_after: Option<Duration>,
+    ) -> Self {
+        let (source, stream) = (None, None);
+        Self::Refused { status, code, detail, retry_after, source, stream, redacted: false }
     }
 
     pub(crate) fn bad_argument(cause: impl fmt::Display) -> Self {

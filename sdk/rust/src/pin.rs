@@ -25,3 +25,8 @@ impl IncarnationPin {
         if is_same { Ok(()) } else { Err(HeadwaterError::replaced()) }
     }
 }
+
+/// A redaction changes only the revision, which follows a dot in the incarnation.
+pub(crate) fn is_same_stream(one: &str, other: &str) -> bool {
+    one.split('.').next() == other.split('.').next()
+}

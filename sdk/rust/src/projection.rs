@@ -131,6 +131,7 @@ impl AsyncBucket {
             group_reader: GroupReader::new(self, has_times),
             snapshot_reader: SnapshotReader::default(),
             own_read: None,
+            awaits_redacted: false,
             progress: Progress::Starting,
         });
         Items::unfold(follower, |mut follower| async move {
@@ -155,6 +156,8 @@ struct Follower {
     group_reader: GroupReader,
     snapshot_reader: SnapshotReader,
     own_read: Option<OwnRead>,
+    /// A redaction has ended the read of a stream, which the next changes name again.
+    awaits_redacted: bool,
     progress: Progress,
 }
 
@@ -198,6 +201,7 @@ impl Follower {
             && self.group.is_empty()
             && self.own_read.is_none()
             && !self.feed.is_listing()
+            && !self.awaits_redacted
     }
 
     async fn step(&mut self) -> Result<Option<BucketBatch>> {
@@ -218,6 +222,7 @@ impl Follower {
             return Ok(batch);
         }
         if self.waiting.is_empty() {
+            self.awaits_redacted &= self.feed.is_listing();
             let page = Box::pin(self.feed.next()).await?;
             self.compare(page)?;
         } else {
@@ -237,6 +242,10 @@ impl Follower {
                 }
                 self.own_read = (!batch.up_to_date).then_some(read);
                 Ok(Some(batch))
+            }
+            Err(error) if error.is_redacted() => {
+                self.awaits_redacted = true;
+                Ok(None)
             }
             // The next changes have the new stream, if there is one.
             Err(error) if error.has_code(&GONE_CODES) => {

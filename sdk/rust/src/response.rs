@@ -39,6 +39,7 @@ struct Problem {
     detail: Option<String>,
     /// The name of the stream for which an atomic request is refused.
     stream: Option<String>,
+    redacted: Option<bool>,
 }
 
 /// The error that a response without success stands for. `scope` is the place of the streams
@@ -53,7 +54,8 @@ pub(crate) async fn error(
     if is_replaced(method, head.status) {
         return HeadwaterError::replaced();
     }
-    let Problem { code, detail, stream } = match body.collect_up_to(MAX_ERROR_BYTES).await {
+    let Problem { code, detail, stream, redacted } = match body.collect_up_to(MAX_ERROR_BYTES).await
+    {
         Err(error) => return error,
         Ok(body) => match json(&body) {
             Err(HeadwaterError::Network(_)) if has_body && has_type(&head.headers, PROBLEM) => {
@@ -63,7 +65,10 @@ pub(crate) async fn error(
         },
     };
     let detail = detail.unwrap_or_else(|| head.status.to_string());
-    let error = refusal(head.status.as_u16(), code, detail, retry_after(&head.headers));
+    let mut error = refusal(head.status.as_u16(), code, detail, retry_after(&head.headers));
+    if let HeadwaterError::Refused { redacted: is_redacted, .. } = &mut error {
+        *is_redacted = redacted == Some(true);
+    }
     match scope.zip(stream) {
         Some((scope, name)) => error.about(full_name(scope, &name)),
         None => error,
@@ -84,7 +89,7 @@ pub(crate) fn refusal(
     if code.as_deref() == Some(CONFLICT_CODE) {
         return HeadwaterError::Conflict;
     }
-    HeadwaterError::Refused { status, code, detail, retry_after, source: None, stream: None }
+    HeadwaterError::of_response(status, code, detail, retry_after)
 }
 
 pub(crate) fn retry_after(headers: &HeaderMap) -> Option<Duration> {

@@ -17,6 +17,7 @@ import { newCertificate } from "./nginx.mjs"
 import ordering from "./ordering.mjs"
 import positions from "./positions.mjs"
 import records from "./records.mjs"
+import redactions from "./redactions.mjs"
 import retries from "./retries.mjs"
 import scopes from "./scopes.mjs"
 import silence from "./silence.mjs"
@@ -43,6 +44,7 @@ const TABLE = {
   transactions,
   states,
   positions,
+  redactions,
   scopes,
   credentials,
   records,

@@ -24,6 +24,8 @@ export class HeadwaterError extends Error {
   text?: string
   /** The headers of the response, with names in lower case. */
   headers: Record<string, string>
+  /** With `STREAM_REPLACED`: it is still the same stream, but a redaction has changed messages. */
+  declare redacted?: boolean
 
   /** `detail` is an explanation for people, and `headers` come from the response. */
   constructor(status: number, code: string, detail: string, headers = new Headers()) {
@@ -87,6 +89,10 @@ export function addNote(error: unknown, note: string, earlier = /$/): boolean {
 
 export function hasCode(error: unknown, ...codes: string[]): boolean {
   return error instanceof HeadwaterError && codes.includes(error.code)
+}
+
+export function isRedacted(error: unknown): error is HeadwaterError {
+  return error instanceof HeadwaterError && error.redacted === true
 }
 
 export function hasStatus(error: unknown, ...statuses: number[]): boolean {

@@ -72,7 +72,7 @@ function operations(request, signal, emit) {
     batch.messages.map((message) => (contentType ? toBase64(message) : message))
   function handleOf(path) {
     const name = `${request.client} ${path}`
-    const options = { create: request.create }
+    const options = { create: request.create, snapshotEvery: request.snapshot_every }
     if (!handles.has(name)) handles.set(name, client.stream(path).state(EVENTS, options))
     return handles.get(name)
   }
@@ -182,10 +182,17 @@ function operations(request, signal, emit) {
       const states = results.map((result) => result.state)
       return { duplicate, states, events: results.map((result) => result.events) }
     },
+    async state_follow() {
+      for await (const { state } of handleOf(path).follow({ signal })) emit(state)
+    },
     async project() {
-      const options = { prefix: request.prefix, onCaughtUp: () => emit("caught_up"), signal }
-      for await (const { id, messages } of client.bucket(request.bucket).follow(options)) {
-        emit({ stream: id, messages })
+      const { bucket, prefix, deletions } = request
+      const options = { prefix, deletions, onCaughtUp: () => emit("caught_up"), signal }
+      for await (const { id, messages, replaced, deleted } of client
+        .bucket(bucket)
+        .follow(options)) {
+        const change = deleted ? "deleted" : replaced ? "replaced" : undefined
+        emit({ stream: id, messages, change })
       }
     },
     fork: async () => void (await stream.fork(request.to, { offset: request.offset })),

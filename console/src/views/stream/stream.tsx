@@ -31,9 +31,14 @@ export function Stream({ name }: { name: StreamName }) {
     everyMs: 1000,
   })
   const first = useRef<string | undefined>(undefined)
-  first.current ??= data?.incarnation
   if (data) {
-    const props = { name, info: data, error, isReplaced: data.incarnation !== first.current }
+    first.current ??= data.incarnation
+    const props = {
+      name,
+      info: data,
+      error,
+      change: changeBetween(first.current, data.incarnation),
+    }
     return <Incarnation key={data.incarnation} {...props} />
   }
   return (
@@ -53,6 +58,19 @@ export function Stream({ name }: { name: StreamName }) {
   )
 }
 
+const CHANGES = {
+  replaced: "This stream was deleted and created again.",
+  redacted: "Text in this stream was redacted.",
+}
+
+type Change = keyof typeof CHANGES
+
+/** A redaction changes only the revision, which follows a dot in the incarnation. */
+function changeBetween(earlier: string, current: string): Change | undefined {
+  if (earlier === current) return undefined
+  return earlier.split(".")[0] === current.split(".")[0] ? "redacted" : "replaced"
+}
+
 const parentOf = ({ bucket }: StreamName): [string, string] => [
   bucketPath(bucket),
   bucketLabel(bucket),
@@ -62,17 +80,18 @@ interface IncarnationProps {
   name: StreamName
   info: StreamInfo
   error: unknown
-  /** Another stream had the name when the view was opened. */
-  isReplaced: boolean
+  /** What has happened to the stream since the view was opened. */
+  change?: Change
 }
 
-function Incarnation({ name, info, error, isReplaced }: IncarnationProps) {
+function Incarnation({ name, info, error, change }: IncarnationProps) {
   const permissions = usePermissions()
   const [reader] = useState(() => new Reader(new Source(name, info), parameter("filter") ?? ""))
   const extent = useMemo(() => new Extent(info), [info])
   useEffect(() => {
     const wanted = parameter(extent.isJson ? "record" : "offset") ?? ""
-    if (/^\d{1,20}$/.test(wanted) && !isReplaced) reader.read(Math.min(Number(wanted), extent.last))
+    const keepsPosition = /^\d{1,20}$/.test(wanted) && change !== "replaced"
+    if (keepsPosition) reader.read(Math.min(Number(wanted), extent.last))
     else reader.follow()
     return () => reader.stop()
   }, [reader])
@@ -88,7 +107,7 @@ function Incarnation({ name, info, error, isReplaced }: IncarnationProps) {
           <Actions {...props} />
         </Heading>
         <Facts {...props} />
-        <p role="status">{isReplaced && "This stream was deleted and created again."}</p>
+        <p role="status">{change && CHANGES[change]}</p>
         {subscription && <CursorNotice name={{ subscription, stream: name }} />}
         <Timeline {...props} forks={forks.data?.forks ?? []} />
       </div>

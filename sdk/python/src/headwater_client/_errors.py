@@ -30,6 +30,8 @@ class HeadwaterError(Exception):
         # A 401 has refused the token that a function has returned for this request alone.
         self._has_refused_uncached = False
         self._names_stream = False
+        # If a redaction has caused a `STREAM_REPLACED`: the incarnation that the stream has now.
+        self._redacted_incarnation: str | None = None
 
 
 class Conflict(HeadwaterError):
@@ -97,6 +99,11 @@ def without_offset(status: int) -> HeadwaterError:
 
 def replaced(detail: str = "another stream has this name now") -> HeadwaterError:
     return HeadwaterError(detail, 409, "STREAM_REPLACED")
+
+
+def has_ended(error: HeadwaterError) -> bool:
+    """Whether the stream no longer exists. A redaction has only given it a new incarnation."""
+    return error.code in STREAM_ENDED and not error._redacted_incarnation
 
 
 def history_lost(stream: str, offset: str, may_skip: bool = True) -> HeadwaterError:

@@ -111,6 +111,7 @@ class BucketBatch(Batch):
     replaced: bool = False
     """Marks the first batch of a new stream with this id. Drop what you derived from the old one.
 
+    A redacted stream also comes again in this way, unless it has discarded messages.
     A restore of the server replaces every stream, so keep data of which you may have the only copy.
     """
     deleted: bool = False

@@ -20,13 +20,14 @@ from ._ai.events import (
 )
 from ._ai.log import Announced, ChatLog, changes_after, now_ms
 from ._ai.repair import repair_messages
-from ._ai.snapshot import MIN_SAVED_BYTES, load_events, publish_snapshot
+from ._ai.snapshot import MIN_SAVED_BYTES, Events, load_events, publish_snapshot
 from ._ai.turn import Turn, to_turn, versions_of
 from ._ai.writer import THROTTLE_SECONDS, ChunkWriter
 from ._answers.answer import make_drainable
 from ._bucket import AsyncBucket
 from ._errors import STREAM_ENDED, Conflict, HeadwaterError, ignoring
 from ._http.retries import LIVE, NEVER
+from ._pin import repeat_if_redacted
 from ._results import Batch
 from ._runtime import begin_closing, stop_copying
 from ._stream import AsyncStream
@@ -119,11 +120,11 @@ class AsyncChatStore:
             if shared and not (shared == log.answer and _may_continue_again(stored, announced)):
                 link = await _address(self._answer(chat_id, shared), "-1")
                 return {"answer": {**link, "id": shared, "closed": False, "isShared": True}}
-            turn = to_turn(messages, stored, announced, was_new)
+            turn = _turn_of(messages, log, stored, announced, was_new)
             if turn and log.answer and stored.has_answer and not stored.state:
                 await _stop(self._answer(chat_id, log.answer))
                 stored = await self._load(chat_id, log)
-                turn = to_turn(messages, stored, announced, was_new)
+                turn = _turn_of(messages, log, stored, announced, was_new)
             if not turn:
                 raise Conflict("The chat has changed on another device.", 409, "OFFSET_MISMATCH")
             entries = _with_indexes(turn.messages, stored.asked)
@@ -144,7 +145,8 @@ class AsyncChatStore:
         model = asyncio.create_task(_copy(chunks, writer, address["id"], continued_id))
         make_drainable(answer, model.cancel, self._spawn(_write(answer, writer, model)))
         self._spawn(self._delete_obsolete(chat_id, log))
-        return {"answer": {**address, "start": {"previous": log.answer, "messages": entries}}}
+        previous = {"previous": log.answer, "previousIncarnation": stored.incarnation}
+        return {"answer": {**address, "start": {**previous, "messages": entries}}}
 
     async def locate(self, chat_id: str, query: Mapping[str, str]) -> Json:
         """The response to the transport's GET. `chat_id` is its query parameter `id`."""
@@ -164,6 +166,8 @@ class AsyncChatStore:
             record["atMs"] = now_ms()
             if answer and not answer["closed"]:
                 record["running"] = True
+            if redactions := log.count_redactions(answer["incarnation"] if answer else None):
+                record["redactions"] = redactions
             if first := query.get("first"):
                 record["first"] = _checked(REQUEST_KEY, first)
             if await log.append(record):
@@ -206,11 +210,11 @@ class AsyncChatStore:
         They have each message that an edit, a regeneration or a removal has taken out of `load`.
         """
         chat = self._chat(chat_id)
-        async for _ in self._attempts(chat_id):
-            log = ChatLog(chat, await _read_all(chat))
+        async for _log in self._attempts(chat_id):
+            log = ChatLog(chat, (await _read_all(chat)).events)
             versions = []
             for answer_id in dict.fromkeys([None, *(turn["answer"] for turn in log.turns)]):
-                events = await _read_all(self._answer(chat_id, answer_id)) if answer_id else []
+                events, _ = await self._events(chat_id, answer_id)
                 is_obsolete = answer_id and not events and answer_id != log.answer
                 if not is_obsolete:
                     stored = to_stored_chat(events, changes_after(answer_id, log.records))
@@ -259,8 +263,13 @@ class AsyncChatStore:
         raise HeadwaterError(f"the chat {chat_id} has too many writers at once")
 
     async def _load(self, chat_id: str, log: ChatLog) -> StoredChat:
-        events = await _read_all(self._answer(chat_id, log.answer)) if log.answer else []
-        return to_stored_chat(events, log.changes)
+        events, incarnation = await self._events(chat_id, log.answer)
+        stored = to_stored_chat(events, log.changes)
+        stored.incarnation = incarnation
+        return stored
+
+    async def _events(self, chat_id: str, answer_id: str | None) -> Events:
+        return await _read_all(self._answer(chat_id, answer_id)) if answer_id else Events([])
 
     async def _start_after(self, chat_id: str, previous: str, answer_id: str) -> Json | None:
         """Spares a page that has the answer `previous` the download of the earlier turns."""
@@ -273,6 +282,7 @@ class AsyncChatStore:
         entries = _with_indexes(first["messages"], known)
         start = {
             "previous": previous,
+            "previousIncarnation": earlier.incarnation,
             "messages": entries,
             "events": events,
             "offset": batch.offset,
@@ -312,7 +322,8 @@ class AsyncChatStore:
         )
         if turn.changes:
             await answer._unordered.append({"type": "changes", "changes": turn.changes})
-        return {**await _address(answer, start.offset), "id": answer_id, "closed": False}
+        address = await _address(answer, start.offset)
+        return {**address, "id": answer_id, "incarnation": start.incarnation, "closed": False}
 
     async def _announce_pending(self, chat_id: str, announced: str) -> None:
         """Records the first POST of a new chat, which the page's next one may overtake.
@@ -346,6 +357,7 @@ class AsyncChatStore:
                 raise
             return None
         address = {**await _address(answer, "-1"), "id": answer_id, "closed": head.closed}
+        address["incarnation"] = head.incarnation
         if head.closed and head.snapshot_offset == head.offset:
             address["hasSnapshot"] = True
         return address
@@ -441,11 +453,11 @@ async def _address(stream: AsyncStream, offset: str) -> Json:
     return {"url": link.url.partition("?")[0], "token": link.token, "offset": offset}
 
 
-async def _read_all(stream: AsyncStream) -> list[Json]:
+async def _read_all(stream: AsyncStream) -> Events:
     """A stream that has expired or is deleted has no messages."""
     with ignoring(*STREAM_ENDED):
-        return await load_events(stream)
-    return []
+        return await repeat_if_redacted(lambda: load_events(stream))
+    return Events([])
 
 
 async def _first_batch(stream: AsyncStream) -> Batch | None:
@@ -455,6 +467,19 @@ async def _first_batch(stream: AsyncStream) -> Batch | None:
             batch = await anext(batches)
         return batch if batch.messages else None
     return None
+
+
+def _turn_of(
+    messages: Sequence[Json],
+    log: ChatLog,
+    stored: StoredChat,
+    announced: Announced | None,
+    was_new: bool,
+) -> Turn | None:
+    """A request that its page has built before a redaction can have the removed text."""
+    if announced and announced.redactions < log.count_redactions(stored.incarnation):
+        return None
+    return to_turn(messages, stored, announced, was_new)
 
 
 def _may_continue_again(stored: StoredChat, announced: Announced | None) -> bool:

@@ -132,5 +132,5 @@ impl Task {
 
 /// The stream is closed, deleted or replaced.
 fn is_gone(error: &HeadwaterError) -> bool {
-    matches!(error.status(), Some(404 | 409 | 410))
+    matches!(error.status(), Some(404 | 409 | 410)) && !error.is_redacted()
 }

@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 use crate::bucket::{Inherited, StreamEntry};
 use crate::error::{HeadwaterError, Result};
 use crate::page::OLDEST;
+use crate::pin::is_same_stream;
 
 pub(super) const BEGINNING: &str = "-1";
 /// At least so many are remembered, and at most twice as many.
@@ -68,8 +69,8 @@ impl Positions {
     pub(super) fn resume(&mut self, entry: &StreamEntry) -> Resumption {
         let id = &entry.stream_id;
         let replaced = match self.by_id.get_mut(id) {
-            Some(known) if can_be_same_stream(known, entry) => {
-                if known.incarnation.is_none() {
+            Some(known) if can_continue(known, entry) => {
+                if entry.incarnation.is_some() {
                     known.incarnation.clone_from(&entry.incarnation);
                 }
                 return Resumption { offset: known.offset.clone(), replaced: false };
@@ -91,8 +92,10 @@ impl Positions {
     }
 }
 
-fn can_be_same_stream(known: &Position, entry: &StreamEntry) -> bool {
+fn can_continue(known: &Position, entry: &StreamEntry) -> bool {
     match (&known.incarnation, &entry.incarnation) {
+        // After a redaction, the application could not rebuild what the discarded messages gave.
+        (Some(known), Some(present)) if entry.retained_offset > 0 => is_same_stream(known, present),
         (Some(known), Some(present)) => known == present,
         _ => bytes_before(&known.offset) <= bytes_before(&entry.offset),
     }

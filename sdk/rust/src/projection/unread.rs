@@ -16,6 +16,7 @@ pub struct BucketBatch {
     pub stream_id: String,
     /// The first batch of a new stream with this name: drop what you derived from the earlier one.
     ///
+    /// A redacted stream also comes again in this way, unless it has discarded messages.
     /// A restore of the server replaces every stream, so keep data of which you may have the only
     /// copy.
     pub replaced: bool,

@@ -194,6 +194,10 @@ impl<'a> Command<'a> {
         let error = match result {
             Ok(results) => return self.advance(results).await.map(Some),
             Err(HeadwaterError::Conflict) => return self.after_conflict(has_retried).await,
+            // Like a conflict, this refusal comes only if the stream has not stored the append.
+            Err(error) if error.is_redacted() && self.has_one_stream() => {
+                return self.after_conflict(has_retried).await;
+            }
             Err(error) => error,
         };
         match error.code() {

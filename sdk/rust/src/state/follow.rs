@@ -11,6 +11,7 @@ impl<S: VersionedState> AsyncStateHandle<S> {
     /// The present state, then the state after each batch of events, until the stream is closed.
     ///
     /// It continues from the snapshot after a trim, and fails if the stream is deleted or replaced.
+    /// After a redaction, it yields the state of the redacted events.
     ///
     /// ```no_run
     /// # use headwater_client::*;
@@ -32,7 +33,7 @@ impl<S: VersionedState> AsyncStateHandle<S> {
             async move {
                 let follower = match follower {
                     None => Some(Follower::start(&handle).await?),
-                    Some(follower) => follower.advance().await?,
+                    Some(follower) => follower.next(&handle).await?,
                 };
                 let Some(mut follower) = follower else { return Ok(None) };
                 if follower.is_up_to_date {
@@ -54,7 +55,7 @@ struct Follower<S> {
 impl<S: VersionedState> Follower<S> {
     async fn start(handle: &AsyncStateHandle<S>) -> Result<Self> {
         let patience = handle.stream.session.settings.live_patience;
-        Folded::load(&handle.stream, patience).await.map(Self::new)
+        handle.load_anew(patience).await.map(Self::new)
     }
 
     fn new(folded: Folded<S>) -> Self {
@@ -67,6 +68,17 @@ impl<S: VersionedState> Follower<S> {
         handle.publish_if_due(&mut self.folded).await;
         if self.folded.position() != before {
             self.batches = self.folded.stream.follow(&self.folded.offset);
+        }
+    }
+
+    /// Like `advance`, but it loads a redacted stream again.
+    async fn next(self, handle: &AsyncStateHandle<S>) -> Result<Option<Self>> {
+        let (followed, patience) = (self.folded.stream.clone(), self.folded.patience);
+        match self.advance().await {
+            Err(error) if error.is_redacted() => {
+                Ok(Some(Self::new(handle.load_redacted(&followed, patience).await?)))
+            }
+            result => result,
         }
     }
 

@@ -11,6 +11,7 @@ use super::loader::Folded;
 use super::turn::{Kept, Turn};
 use crate::error::{HeadwaterError, REPLACED_CODE, Result};
 use crate::lease::Lease;
+use crate::pin::is_same_stream;
 use crate::request::Request;
 use crate::retry::Patience;
 use crate::snapshot_info::Owner;
@@ -179,8 +180,26 @@ impl<S: VersionedState> AsyncStateHandle<S> {
         }
     }
 
+    /// Begins again if a redaction interrupts the load, unless the application has set a pin.
     pub(super) async fn load_anew(&self, patience: Patience) -> Result<Folded<S>> {
-        Folded::load(&self.stream, patience).await
+        loop {
+            match Folded::load(&self.stream, patience).await {
+                Err(error) if error.is_redacted() && self.stream.pin.is_none() => {}
+                result => return result,
+            }
+        }
+    }
+
+    /// Loads the stream of an earlier state again, after a redaction.
+    pub(super) async fn load_redacted(
+        &self,
+        earlier: &AsyncStream,
+        patience: Patience,
+    ) -> Result<Folded<S>> {
+        let folded = Box::pin(self.load_anew(patience)).await?;
+        let incarnations = earlier.incarnation().zip(folded.stream.incarnation());
+        let is_same = incarnations.is_some_and(|(old, new)| is_same_stream(old, new));
+        if is_same { Ok(folded) } else { Err(HeadwaterError::replaced()) }
     }
 
     /// If the application has pinned the incarnation, the load of a new stream fails too.

@@ -131,6 +131,17 @@ impl<S: VersionedState> Typed<'_, S> {
         Some((offset, incarnation))
     }
 
+    /// Takes the result of a read behind the state, which a redaction makes fail.
+    async fn reload_if_redacted(&mut self, result: Result<()>) -> Result<()> {
+        match (result, &mut self.folded) {
+            (Err(error), Some(folded)) if error.is_redacted() => {
+                *folded = self.handle.load_redacted(&folded.stream, folded.patience).await?;
+                Ok(())
+            }
+            (result, _) => result,
+        }
+    }
+
     async fn refresh(&mut self) -> Result<()> {
         match &mut self.folded {
             Some(folded) => self.handle.refresh(folded).await?,
@@ -187,7 +198,8 @@ impl<S: VersionedState> Participant for Typed<'_, S> {
     fn catch_up(&mut self) -> BoxFuture<'_, Result<()>> {
         Box::pin(async move {
             let Some(folded) = &mut self.folded else { return Ok(()) };
-            folded.catch_up().await
+            let result = folded.catch_up().await;
+            self.reload_if_redacted(result).await
         })
     }
 
@@ -218,7 +230,8 @@ impl<S: VersionedState> Participant for Typed<'_, S> {
         Box::pin(async move {
             let Proposal { messages, next, .. } = mem::take(&mut self.proposal);
             if let Some(folded) = &mut self.folded {
-                folded.advance(next, &messages, appended).await?;
+                let result = folded.advance(next, &messages, appended).await;
+                self.reload_if_redacted(result).await?;
             }
             Ok(AnyUpdated { events: messages, ..self.result() })
         })

@@ -137,6 +137,13 @@ pub(crate) async fn run(client: &AsyncHeadwater, call: &Call) -> Result<Value> {
             let handles = handles.collect::<Result<Vec<_>>>()?;
             show_updates(&update_all(handles, call.key.as_deref(), call.decide_all()).await?)
         }
+        "state_follow" => {
+            let mut states = state_handle(client, call, &call.path)?.follow();
+            while let Some(loaded) = states.next().await {
+                call.send("item", &json!(*loaded?.state));
+            }
+            Value::Null
+        }
         "project" => {
             let mut items =
                 client.bucket(&call.bucket)?.follow_with_progress([], call.follow_options());
@@ -200,6 +207,9 @@ fn state_handle(
     let mut handle = client.stream(path)?.with_content_type(call.content_type()).state();
     if call.create {
         handle = handle.create_on_update(call.create_options());
+    }
+    if let Some(events) = call.snapshot_every {
+        handle = handle.snapshot_every(events);
     }
     let kept = call.kept(&HANDLES, path, handle);
     call.lease().map_or_else(|| Ok(kept.clone()), |lease| kept.with_lease(&lease))

@@ -108,6 +108,13 @@ pub(crate) fn run(client: &Headwater, call: &Call, cancellation: &Cancellation) 
             let handles = call.paths.iter().map(handle).collect::<Result<Vec<_>>>()?;
             show_updates(&update_all_blocking(handles, call.key.as_deref(), call.decide_all())?)
         }
+        "state_follow" => {
+            let handle = state_handle(client, call, &call.path)?.with_cancellation(cancellation);
+            for loaded in handle.follow() {
+                call.send("item", &json!(*loaded?.state));
+            }
+            Value::Null
+        }
         "project" => {
             for item in client.bucket(&call.bucket)?.follow_with_progress([], call.follow_options())
             {
@@ -158,6 +165,9 @@ fn state_handle(client: &Headwater, call: &Call, path: &str) -> Result<StateHand
     let mut handle = client.stream(path)?.with_content_type(call.content_type()).state();
     if call.create {
         handle = handle.create_on_update(call.create_options());
+    }
+    if let Some(events) = call.snapshot_every {
+        handle = handle.snapshot_every(events);
     }
     let kept = call.kept(&HANDLES, path, handle);
     call.lease().map_or_else(|| Ok(kept.clone()), |lease| kept.with_lease(&lease))

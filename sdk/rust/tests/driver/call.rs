@@ -55,6 +55,8 @@ pub(crate) struct Call {
     pub(crate) stream: String,
     pub(crate) paths: Vec<String>,
     pub(crate) create: bool,
+    pub(crate) snapshot_every: Option<u64>,
+    deletions: bool,
     pub(crate) concurrency: Option<usize>,
     pub(crate) load_url: String,
     pub(crate) calls: Vec<Call>,
@@ -187,13 +189,22 @@ impl Call {
     }
 
     pub(crate) fn follow_options(&self) -> BucketFollowOptions<'_> {
-        BucketFollowOptions { prefix: &self.prefix, ..Default::default() }
+        BucketFollowOptions {
+            prefix: &self.prefix,
+            deletions: self.deletions,
+            ..Default::default()
+        }
     }
 
     pub(crate) fn send_projected(&self, item: BucketItem) {
         let item = match item {
             BucketItem::Batch(batch) => {
-                json!({ "stream": batch.stream_id, "messages": self.shown(&batch.messages) })
+                let messages = self.shown(&batch.messages);
+                let mut item = json!({ "stream": batch.stream_id, "messages": messages });
+                if batch.deleted || batch.replaced {
+                    item["change"] = json!(if batch.deleted { "deleted" } else { "replaced" });
+                }
+                item
             }
             BucketItem::CaughtUp => json!("caught_up"),
         };

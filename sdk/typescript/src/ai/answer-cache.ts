@@ -6,8 +6,13 @@ import { withLastState } from "./answer-state.js"
 import type { AnswerAddress, Backend, ChatState } from "./backend.js"
 import { type ChatEvent, type StoredChat, toStoredChat, VERSION } from "./events.js"
 
-/** The events of an answer up to `offset`. */
-export type Downloaded = { id: string; events: ChatEvent[]; offset: string }
+/** The events of an answer up to `offset`. None of them was read before `incarnation` began. */
+export type Downloaded = {
+  id: string
+  incarnation?: string | null
+  events: ChatEvent[]
+  offset: string
+}
 
 export type Loaded = StoredChat & { downloaded?: Downloaded }
 
@@ -30,9 +35,9 @@ export class AnswerCache {
   }
 
   /** Takes the beginning of a new answer from a response of the backend. */
-  addStart({ id, offset, start }: AnswerAddress): void {
+  addStart({ id, incarnation, offset, start }: AnswerAddress): void {
     if (!start) return
-    const first = this.#downloaded?.id === start.previous ? this.#downloaded?.events[0] : undefined
+    const first = this.#find(start.previous, start.previousIncarnation)?.events[0]
     const previous = first?.type === "start" ? withLastState(first.messages, "complete") : []
     const messages = start.messages.map((entry) =>
       typeof entry === "number" ? previous[entry] : entry,
@@ -42,15 +47,23 @@ export class AnswerCache {
       { type: "start", messages, version: VERSION },
       ...(start.events ?? []),
     ]
-    this.#downloaded = { id, events, offset: start.offset ?? offset }
+    this.#downloaded = { id, incarnation, events, offset: start.offset ?? offset }
+  }
+
+  /** The events of an earlier incarnation have the text that a redaction has removed. */
+  #find(id?: string | null, incarnation?: string | null): Downloaded | undefined {
+    const known = this.#downloaded
+    const isCurrent = (known?.incarnation ?? null) === (incarnation ?? null)
+    return known?.id === id && isCurrent ? known : undefined
   }
 
   async #download(backend: Backend, answer: AnswerAddress, signal?: AbortSignal) {
-    if (this.answerId !== answer.id) this.addStart(answer)
-    const known = this.answerId === answer.id ? this.#downloaded : undefined
+    const { id, incarnation } = answer
+    if (this.answerId !== id) this.addStart(answer)
+    const known = this.#find(id, incarnation)
     if (known?.events.at(-1)?.type === "end") return known
     if (answer.hasSnapshot) {
-      this.#downloaded = { id: answer.id, ...(await loadEvents(backend.events(answer), signal)) }
+      this.#downloaded = { ...(await loadEvents(backend.events(answer), signal)), id, incarnation }
       return this.#downloaded
     }
     const batches = [known?.events ?? []]
@@ -59,7 +72,7 @@ export class AnswerCache {
       batches.push(batch.messages)
       offset = batch.offset
     }
-    this.#downloaded = { id: answer.id, events: batches.flat(), offset }
+    this.#downloaded = { id, incarnation, events: batches.flat(), offset }
     return this.#downloaded
   }
 }

@@ -2,6 +2,7 @@
 
 import type { UIMessageChunk } from "ai"
 import { hasCode, hasStatus, STREAM_ENDED } from "../errors.js"
+import { followAcrossRedactions } from "../read/redactions.js"
 import { abortError, childController, onAbort } from "../signals.js"
 import type { AnswerAddress, Backend } from "./backend.js"
 import type { Change } from "./changes.js"
@@ -114,7 +115,8 @@ export async function* follow(
   // While the server cannot be reached, the writer is silent too. The next batch restarts the timer.
   const options = { offset: answer.offset, signal: reading.signal, onState: unwatch }
   try {
-    for await (const { messages, offset } of backend.events(answer).follow(options)) {
+    const batches = followAcrossRedactions(backend.events(answer).endpoint, options)
+    for await (const { messages, offset } of batches) {
       watch(offset)
       yield messages
     }

@@ -6,6 +6,7 @@
 import type { UIMessageChunk } from "ai"
 import { utf8 } from "../codec.js"
 import { hasCode, STREAM_ENDED } from "../errors.js"
+import type { Position } from "../read/positions.js"
 import { childController } from "../signals.js"
 import type { Stream } from "../stream.js"
 import { isReplaceable, isTransient, join, partKey, replaces } from "./chunks.js"
@@ -27,19 +28,19 @@ export async function loadEvents(
   answer: Stream<ChatEvent>,
   signal?: AbortSignal,
   bootstrap = true,
-): Promise<{ events: ChatEvent[]; offset: string }> {
+): Promise<Position & { events: ChatEvent[] }> {
   const compacted = new CompactedEvents()
-  let offset = "-1"
+  let position: Position = { offset: "-1" }
   for await (const batch of answer.read({ bootstrap, signal })) {
+    position = { offset: batch.offset, incarnation: batch.incarnation }
     if (batch.snapshot) {
       const json = new TextDecoder().decode(batch.snapshot)
       if (!json.startsWith(PREFIX)) return loadEvents(answer, signal, false)
-      return { events: JSON.parse(json).chatEvents, offset: batch.offset }
+      return { events: JSON.parse(json).chatEvents, ...position }
     }
     for (const event of batch.messages) compacted.add(event)
-    offset = batch.offset
   }
-  return { events: compacted.events, offset }
+  return { events: compacted.events, ...position }
 }
 
 /** A failure is only a warning, because the answer loads even without a snapshot. */
@@ -47,12 +48,15 @@ export async function publishSnapshot(answer: Stream<ChatEvent>): Promise<void> 
   const timeout = childController()
   const timer = setTimeout(() => timeout.abort(), PUBLISH_MS)
   try {
-    const { events, offset } = await loadEvents(answer, timeout.signal)
+    const { events, offset, incarnation } = await loadEvents(answer, timeout.signal)
     const snapshot = utf8(JSON.stringify({ chatEvents: events }))
     const size = Number(offset)
     const savesEnough = size - snapshot.length >= Math.max(MIN_SAVED_BYTES, size / 3)
     if (!savesEnough || events.at(-1)?.type !== "end") return
-    await answer.publishSnapshot(offset, snapshot, { signal: timeout.signal })
+    // A redaction since the read makes the server refuse the snapshot.
+    await answer
+      .withIncarnation(incarnation)
+      .publishSnapshot(offset, snapshot, { signal: timeout.signal })
   } catch (error) {
     if (hasCode(error, "SNAPSHOT_CONFLICT", ...STREAM_ENDED)) return
     console.warn(`headwater: an answer got no snapshot, so its chat opens slowly: ${error}`)

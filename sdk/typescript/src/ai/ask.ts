@@ -10,6 +10,7 @@ import { type AnswerAddress, type Backend, CHANGED_ELSEWHERE, type ChatState } f
 import { apply, type Change, textOf } from "./changes.js"
 import { copy } from "./copy.js"
 import { requestKey, type StoredChat } from "./events.js"
+import { countRedactions, withMasks } from "./masks.js"
 
 /** How often a request starts again after another device has written to the chat. */
 const MAX_ATTEMPTS = 10
@@ -88,7 +89,9 @@ export async function ask(
     }
 
     question.throwIfSuperseded?.()
-    const messages = chat ? merge(question, chat, answer?.closed === false) : question.messages
+    let messages = chat ? merge(question, chat, answer?.closed === false) : question.messages
+    // A page without a sync cannot tell a redaction from an edit of its own.
+    if (chat && countRedactions(state.chat, answer)) messages = withMasks(messages, chat.messages)
     if (!announces || first !== messages[0]?.id) {
       announces = true
       first = messages[0]?.id
@@ -116,10 +119,11 @@ export async function ask(
 const withoutState = (message: UIMessage) => withState(message, "complete")
 
 /** Changes with each write that makes the backend refuse a POST. */
-function versionOf({ answer }: ChatState, chat?: StoredChat): string {
+function versionOf(state: ChatState, chat?: StoredChat): string {
+  const { answer } = state
   const changes = chat?.changes.filter(({ type }) => type === "insert")
   const isComplete = answer?.closed && chat?.state === "complete"
-  return `${answer?.id} ${isComplete} ${changes?.length}`
+  return `${answer?.id} ${isComplete} ${changes?.length} ${countRedactions(state.chat, answer)}`
 }
 
 /** Applies the page's changes to the stored messages, or throws if its request would drop a turn. */

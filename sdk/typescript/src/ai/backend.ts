@@ -6,6 +6,7 @@ import { ForeignResponse, HeadwaterError } from "../errors.js"
 import { Headwater } from "../headwater.js"
 import { Connection, type Fields, type Request } from "../http/connection.js"
 import { type Incoming, readAll, readJson } from "../http/incoming.js"
+import { repeatIfRedacted } from "../read/redactions.js"
 import { unlessAborted } from "../signals.js"
 import type { Stream } from "../stream.js"
 import { KEEPALIVE_BYTES } from "../write/page-exit.js"
@@ -20,7 +21,7 @@ export interface Address {
   url: string
   token: string | null
   offset: string
-  /** The incarnation of the chat's stream, in which `offset` is valid. */
+  /** The incarnation of the stream, which a redaction changes. Older backends omit an answer's. */
   incarnation?: string | null
 }
 
@@ -38,6 +39,8 @@ export interface AnswerAddress extends Address {
 /** The beginning of an answer, without what the page has already. */
 export interface Start {
   previous?: string | null
+  /** The incarnation in which the backend has read `previous`. */
+  previousIncarnation?: string | null
   /** The messages of the event `start`. A number is the index of a message in `previous`. */
   messages: (UIMessage | number)[]
   /** The events behind `start` up to `offset`. In the response to a POST, both are missing. */
@@ -88,7 +91,11 @@ export class Backend {
   }
 
   /** The chat, with the changes since the end of its answer. */
-  async read(request: Request, page: PageState): Promise<ChatState> {
+  read(request: Request, page: PageState): Promise<ChatState> {
+    return repeatIfRedacted(() => this.#read(request, page))
+  }
+
+  async #read(request: Request, page: PageState): Promise<ChatState> {
     const address = await this.locate(request, page)
     const { chat, answer, hasChanges } = address
     const mayBeExpired = !answer && chat.offset !== "-1"

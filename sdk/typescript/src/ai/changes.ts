@@ -214,7 +214,7 @@ export function isEqual(a: unknown, b: unknown): boolean {
   return Object.keys({ ...left, ...right }).every((name) => isEqual(left[name], right[name]))
 }
 
-function isContainer(value: unknown): value is object {
+export function isContainer(value: unknown): value is object {
   return isObject(value) && !("toJSON" in value && typeof value.toJSON === "function")
 }
 

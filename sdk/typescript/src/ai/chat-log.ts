@@ -1,6 +1,7 @@
 /** The stream of a chat: which answer counts, what pages have changed since, and who may write. */
 
-import { ignore, STREAM_ENDED } from "../errors.js"
+import { ignore, isRedacted, STREAM_ENDED } from "../errors.js"
+import { repeatIfRedacted } from "../read/redactions.js"
 import type { Stream } from "../stream.js"
 import type { Change } from "./changes.js"
 
@@ -35,10 +36,12 @@ type AnnouncementRecord = {
   running?: boolean
   /** The time of the backend. Older records lack it. */
   atMs?: number
+  /** How often the chat and the answer had been redacted. It is missing if they had not. */
+  redactions?: number
 }
 
 /** What has happened to a chat since a request was announced. */
-export type Announced = Pick<AnnouncementRecord, "first" | "running"> & {
+export type Announced = Pick<AnnouncementRecord, "first" | "running" | "redactions"> & {
   /** A turn or an insertion has followed. */
   isStale?: boolean
   /** The request was also announced before the last turn, and the POST can be that older one. */
@@ -70,7 +73,8 @@ export class ChatLog {
 
   /** Reads at least back to the second last turn. */
   static read(chat: Stream<ChatRecord>): Promise<ChatLog> {
-    return ChatLog.#readUntil(chat, RECENT_RECORDS, ({ turns }) => turns.length >= 2)
+    const isEnough = ({ turns }: ChatLog) => turns.length >= 2
+    return repeatIfRedacted(() => ChatLog.#readUntil(chat, RECENT_RECORDS, isEnough))
   }
 
   /** Reads little more than what follows this answer, because earlier changes can be large. */
@@ -95,6 +99,7 @@ export class ChatLog {
           incarnation = batch.incarnation
         }
       } catch (error) {
+        if (isRedacted(error)) throw error
         ignore(...STREAM_ENDED)(error)
         return new ChatLog(chat, [], "-1")
       }
@@ -139,7 +144,7 @@ export class ChatLog {
       return records.some(isTurn) && this.#hasLatePost(request) ? { isStale: true } : undefined
     }
     const [newest, ...later] = records.slice(isOwn.lastIndexOf(true))
-    const { first, running, atMs } = newest as AnnouncementRecord
+    const { first, running, atMs, redactions } = newest as AnnouncementRecord
     const isStale = later.some(isTurn) || changesIn(later).some(({ type }) => type === "insert")
     if (isStale && atMs && hasLapsed(atMs)) return undefined
     // Two tabs or two attempts announce the same name, and the POST can belong to the oldest.
@@ -148,7 +153,7 @@ export class ChatLog {
     // A running answer has its changes in its own stream.
     const isKnown = !isAmbiguous && !sinceOldest.some((record) => "running" in record)
     const missed = isKnown ? changesIn(sinceOldest) : undefined
-    return { first, running, isStale, isAmbiguous, missed }
+    return { first, running, redactions, isStale, isAmbiguous, missed }
   }
 
   /** Whether a turn or a change has followed the newest announcement of this request. */

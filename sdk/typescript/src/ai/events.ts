@@ -59,7 +59,7 @@ export function changesOf(events: ChatEvent[]): Change[] {
   return events.flatMap((event) => (event.type === "changes" ? event.changes : []))
 }
 
-export async function readEvents(stream: Stream<ChatEvent>): Promise<ChatEvent[]> {
+export async function readAll<T>(stream: Stream<T>): Promise<T[]> {
   const batches = []
   for await (const { messages } of stream.read()) batches.push(messages)
   return batches.flat()

@@ -7,6 +7,7 @@ import type { Bucket } from "../bucket.js"
 import { hasCode, hasStatus, ignore, STREAM_ENDED } from "../errors.js"
 import { Backoff } from "../http/retry.js"
 import type { Batch } from "../read/reader.js"
+import { repeatIfRedacted } from "../read/redactions.js"
 import { childController, onAbort, sleep } from "../signals.js"
 import type { Stream } from "../stream.js"
 import { createWith } from "../write/create.js"
@@ -25,11 +26,13 @@ import { type Announced, ChatLog, type ChatRecord, changesAfter, isTurn } from "
 import {
   type ChatEvent,
   continuedMessage,
+  readAll,
   requestKey,
   type StoredChat,
   toStoredChat,
   VERSION,
 } from "./events.js"
+import { countRedactions } from "./masks.js"
 import { type Chunks, ModelOutput } from "./model.js"
 import { answerPrefix, CHAT_PREFIX } from "./names.js"
 import { Throttle, type ThrottleOptions } from "./throttle.js"
@@ -47,6 +50,9 @@ const MAX_CHANGES = 10_000
 const MAX_KEY_LENGTH = 300
 /** Serverless platforms limit a response. A page reads a longer beginning from Headwater. */
 const MAX_START_LENGTH = 2_000_000
+
+/** A chat, and the incarnation in which its answer was read. */
+type LoadedChat = StoredChat & { incarnation?: string }
 
 /** The options of `ChatStore`. */
 export interface ChatStoreOptions extends ThrottleOptions {
@@ -148,7 +154,11 @@ export class ChatStore {
           this.#deleteObsolete(id, log).catch(onError),
         ])
         waitUntil?.(writing)
-        const start = { previous: log.answer, messages: withIndexes(turn.messages, stored.asked) }
+        const start: Start = {
+          previous: log.answer,
+          previousIncarnation: stored.incarnation,
+          messages: withIndexes(turn.messages, stored.asked),
+        }
         return json({ answer: { ...address, start } })
       })
     } catch (error) {
@@ -239,10 +249,10 @@ export class ChatStore {
   async #check(
     id: string,
     log: ChatLog,
-    loaded: StoredChat,
+    loaded: LoadedChat,
     messages: UIMessage[],
     wasNew: boolean,
-  ): Promise<Response | { turn: Turn; stored: StoredChat }> {
+  ): Promise<Response | { turn: Turn; stored: LoadedChat }> {
     const request = requestKey(messages)
     let stored = loaded
     // Each tab runs the tools of the page and sends their results. Only the first starts the model.
@@ -252,11 +262,16 @@ export class ChatStore {
       const link = await addressOf(this.#answer(id, shared))
       return json({ answer: { ...link, id: shared, closed: false, offset: "-1", isShared: true } })
     }
-    let turn = toTurn(messages, stored, announced, wasNew)
+    const decide = () => {
+      // The page has built its request before a redaction, so that can have the removed text.
+      const isOutdated = announced && (announced.redactions ?? 0) < countRedactions(log, stored)
+      return isOutdated ? undefined : toTurn(messages, stored, announced, wasNew)
+    }
+    let turn = decide()
     if (turn && log.answer && stored.request && !stored.state) {
       await this.#stop(id, log.answer)
       stored = await this.#load(id, log)
-      turn = toTurn(messages, stored, announced, wasNew)
+      turn = decide()
     }
     return turn ? { turn, stored } : new Response(CHANGED_ELSEWHERE, { status: 409 })
   }
@@ -269,12 +284,12 @@ export class ChatStore {
     const answerId = randomId()
     const answer = this.#answer(id, answerId)
     try {
-      const [offset, link] = await Promise.all([
+      const [position, link] = await Promise.all([
         this.#begin(id, log, answer, turn),
         addressOf(answer),
       ])
       if (await log.append({ answer: answerId, request, hides: turn.hides })) {
-        return { ...link, id: answerId, closed: false, offset }
+        return { ...link, id: answerId, closed: false, ...position }
       }
     } catch (error) {
       if (hasCode(error, ...FULL) || hasStatus(error, 413)) await answer.delete().catch(() => {})
@@ -284,13 +299,13 @@ export class ChatStore {
     return undefined
   }
 
-  /** Returns the offset after `start`. A new chat comes last, so that a refusal leaves no stream. */
+  /** Returns the position after `start`. A new chat comes last, so a refusal leaves no stream. */
   async #begin(id: string, log: ChatLog, answer: Stream<ChatEvent>, { messages, changes }: Turn) {
     const start: ChatEvent = { type: "start", messages, version: VERSION }
-    const offset = await createWith(answer.endpoint, start, this.#options.ttlSeconds)
+    const position = await createWith(answer.endpoint, start, this.#options.ttlSeconds)
     if (changes.length > 0) await answer.unordered.append([{ type: "changes", changes }])
     await this.#create(id, log)
-    return offset
+    return position
   }
 
   async #create(id: string, log: ChatLog) {
@@ -347,8 +362,9 @@ export class ChatStore {
       if (!answer && !wanted && (await this.#isReplaced(id, log.answer))) return false
       if (announced && !wanted && log.offset !== "-1") {
         const running = answer?.closed === false || undefined
-        const record = { answer: answerId ?? null, announced, first, running, atMs: Date.now() }
-        if (!(await log.append(record))) return false
+        const redactions = countRedactions(log, answer) || undefined
+        const record = { answer: answerId ?? null, announced, first, running, redactions }
+        if (!(await log.append({ ...record, atMs: Date.now() }))) return false
       }
       const chat = { ...link, offset: log.offset, incarnation: log.incarnation }
       return { chat, answer, hasChanges: log.changes.length > 0 }
@@ -363,7 +379,8 @@ export class ChatStore {
     ])
     if (!head) return null
     const hasSnapshot = (head.closed && head.snapshotOffset === head.offset) || undefined
-    return { ...link, id: answerId, closed: head.closed, offset: "-1", hasSnapshot }
+    const { closed, incarnation } = head
+    return { ...link, id: answerId, incarnation, closed, offset: "-1", hasSnapshot }
   }
 
   /** Spares a page that has the answer `previous` the download of the earlier turns. */
@@ -378,27 +395,24 @@ export class ChatStore {
       return undefined
     }
     const messages = withIndexes(start.messages, withLastState(known.messages, "complete"))
-    const beginning = { previous, messages, events, offset: batch?.offset }
+    const previousIncarnation = earlier?.incarnation
+    const beginning = { previous, previousIncarnation, messages, events, offset: batch?.offset }
     return JSON.stringify(beginning).length <= MAX_START_LENGTH ? beginning : undefined
   }
 
-  async #load(id: string, { answer, changes }: ChatLog): Promise<StoredChat> {
-    return toStoredChat(answer ? await this.#events(id, answer) : [], changes)
+  async #load(id: string, { answer, changes }: ChatLog): Promise<LoadedChat> {
+    const loaded = answer ? await this.#events(id, answer) : undefined
+    const stored = await toStoredChat(loaded?.events ?? [], changes)
+    return { ...stored, incarnation: loaded?.incarnation }
   }
 
   /** Returns false if later turns have deleted the newest answer meanwhile. */
   async #versions(id: string): Promise<UIMessage[][] | false> {
-    const batches: ChatRecord[][] = []
-    try {
-      for await (const { messages } of this.#chat(id).read()) batches.push(messages)
-    } catch (error) {
-      ignore(...STREAM_ENDED)(error)
-    }
-    const records = batches.flat()
+    const records = (await unlessEnded(() => readAll(this.#chat(id)))) ?? []
     const answers = [null, ...new Set(records.filter(isTurn).map(({ answer }) => answer))]
     const versions: UIMessage[][] = []
     for (const answer of answers) {
-      const events = answer ? await this.#events(id, answer) : []
+      const events = (answer && (await this.#events(id, answer))?.events) || []
       if (answer && events.length === 0) {
         if (answer !== answers.at(-1)) continue
         if (await this.#isReplaced(id, answer)) return false
@@ -415,9 +429,8 @@ export class ChatStore {
   }
 
   /** An answer that has expired or is deleted has none. */
-  async #events(id: string, answerId: string): Promise<ChatEvent[]> {
-    const loaded = await loadEvents(this.#answer(id, answerId)).catch(ignore(...STREAM_ENDED))
-    return loaded?.events ?? []
+  #events(id: string, answerId: string) {
+    return unlessEnded(() => loadEvents(this.#answer(id, answerId)))
   }
 
   /** Repeats `step` with the newest records while it returns false. */
@@ -521,6 +534,11 @@ async function addChanges(answer: Stream<ChatEvent>, changes: Change[]): Promise
     .next()
     .catch(ignore(...STREAM_ENDED))
   return false
+}
+
+/** Returns nothing if the stream has expired or is deleted. */
+function unlessEnded<R>(read: () => Promise<R>): Promise<R | undefined> {
+  return repeatIfRedacted(read).catch(ignore(...STREAM_ENDED))
 }
 
 async function firstBatch(answer: Stream<ChatEvent>): Promise<Batch<ChatEvent> | undefined> {

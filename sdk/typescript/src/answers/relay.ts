@@ -1,6 +1,6 @@
 /** Copies the output of a model into a stream, and ends the stream with the reason. */
 
-import { hasCode, hasStatus, STREAM_ENDED } from "../errors.js"
+import { hasCode, hasStatus, isRedacted, STREAM_ENDED } from "../errors.js"
 import { childController, onAbort, sleep } from "../signals.js"
 import type { Stream } from "../stream.js"
 import { type Source, SourceReader } from "./source.js"
@@ -165,6 +165,6 @@ async function hasEnded<E>(stream: Stream<E>, signal: AbortSignal): Promise<bool
 
 /** A 404 to HEAD has no error code, and may be that of a proxy. */
 function isGone<E>(stream: Stream<E>, signal: AbortSignal): Promise<boolean> {
-  const isEnded = (error: unknown) => hasCode(error, ...STREAM_ENDED)
+  const isEnded = (error: unknown) => hasCode(error, ...STREAM_ENDED) && !isRedacted(error)
   return stream.attrs({ signal }).then(() => false, isEnded)
 }

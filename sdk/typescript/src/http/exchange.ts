@@ -49,7 +49,10 @@ export async function exchange(url: URL, init: Init, options: ExchangeOptions): 
       refusedPath = new Headers(init.headers).get("stream-forked-from") ?? refusedPath
     }
     redirects.requireOwnRefusal(response, problem.code)
-    return refusal(status, problem.code ?? `HTTP_${status}`, problem.detail ?? statusText, headers)
+    const code = problem.code ?? `HTTP_${status}`
+    const error = refusal(status, code, problem.detail ?? statusText, headers)
+    if (problem.redacted) error.redacted = true
+    return error
   }
 
   try {

@@ -1,7 +1,7 @@
 /** `Bucket.follow`: compares the feed with the positions, and yields what the application lacks. */
 
 import { Codec, formatOffset } from "../codec.js"
-import { addNote, ForeignResponse, hasCode, STREAM_ENDED } from "../errors.js"
+import { addNote, ForeignResponse, hasCode, isRedacted, STREAM_ENDED } from "../errors.js"
 import type { Batch } from "../read/batch.js"
 import { openBootstrap } from "../read/bootstrap.js"
 import { type LiveOptions, live } from "../read/live.js"
@@ -24,6 +24,7 @@ export interface BucketBatch<T> extends Batch<T> {
   id: string
   /**
    * The first batch of a new stream with this id: drop what you derived from the earlier one.
+   * A redacted stream also comes again in this way, unless it has discarded messages.
    * A restore of the server replaces every stream, so keep data of which you may have the only copy.
    */
   replaced?: boolean
@@ -82,6 +83,8 @@ export class BucketFollower<T> {
   #ahead?: { group: Unread<T>[]; read: Promise<{ canRetry: boolean }> }
   /** Whether `onCaughtUp` was called after the last batch. */
   #hasReported = false
+  /** A redaction has ended the read of a stream, which the next changes name again. */
+  #awaitsRedacted = false
 
   constructor(session: Session, bucketPath: string, options: BucketFollowOptions) {
     if (options.bootstrap && (options.times || options.skipInherited)) {
@@ -101,6 +104,7 @@ export class BucketFollower<T> {
     const reads = childController(options.signal)
     try {
       for await (const page of pages) {
+        if (!this.#unlisted) this.#awaitsRedacted = false
         // Only the pages of one listing never repeat a stream, so only they may overlap.
         if (page.beginsListing || page.endsListing) yield* this.#catchUp(reads.signal)
         for (const id of this.#gone(page)) yield this.#delete(id)
@@ -119,7 +123,7 @@ export class BucketFollower<T> {
   }
 
   async #reportCaughtUp(): Promise<void> {
-    if (this.#hasReported || this.#options.signal?.aborted) return
+    if (this.#hasReported || this.#awaitsRedacted || this.#options.signal?.aborted) return
     this.#hasReported = true
     await this.#options.onCaughtUp?.()
   }
@@ -138,16 +142,12 @@ export class BucketFollower<T> {
   *#unread(entries: WireEntry[]): Generator<Unread<T>, void> {
     for (const entry of entries) {
       if (entry.status === "Deleted") continue
-      const { stream_id, tail_offset, incarnation } = entry
-      const { offset: saved, replaced } = this.#positions.resume(
-        stream_id,
-        tail_offset,
-        incarnation,
-      )
+      const { offset: saved, replaced } = this.#positions.resume(entry)
       const offset = this.#options.skipInherited ? behindInherited(entry, saved) : saved
       const beginning = this.#beginning(entry, replaced, offset)
       // A stream without messages can have a snapshot.
-      if (!replaced && !beginning.needsSnapshot && Number(offset ?? 0) === tail_offset) continue
+      if (!replaced && !beginning.needsSnapshot && Number(offset ?? 0) === entry.tail_offset)
+        continue
       yield { entry, offset, replaced, ...beginning, batch: undefined }
     }
   }
@@ -219,8 +219,9 @@ export class BucketFollower<T> {
         addNote(error, `while reading ${entry.stream_id} from offset ${offset}`, EARLIER_NOTE)
         throw error
       }
-      // The next changes have the new stream, if there is one.
-      yield this.#delete(entry.stream_id)
+      // The next changes have the redacted stream, or the new one if there is one.
+      if (isRedacted(error)) this.#awaitsRedacted = true
+      else yield this.#delete(entry.stream_id)
     }
   }
 

@@ -1,5 +1,7 @@
 /** How far a projection has read each stream of a bucket. */
 
+import { isSameStream } from "../pin.js"
+
 /** At least so many are remembered, and at most twice as many. */
 const DELETED_IDS = 100_000
 
@@ -9,6 +11,14 @@ export interface Position {
   offset: string
   /** The `incarnation` of that batch. */
   incarnation?: string
+}
+
+/** A stream in a listing. */
+interface Listed {
+  stream_id: string
+  incarnation?: string
+  tail_offset: number
+  retained_offset?: number
 }
 
 export class Positions {
@@ -28,12 +38,12 @@ export class Positions {
     this.#deleted.delete(id)
   }
 
-  /** Where to continue in the stream that has this id now, and ends at `tail`. */
-  resume(id: string, tail: number, incarnation?: string): { offset?: string; replaced: boolean } {
-    const known = this.#byId.get(id)
-    if (!known) return { replaced: this.#deleted.has(id) }
-    if (!canBeSameStream(known, tail, incarnation)) return { replaced: true }
-    known.incarnation ??= incarnation
+  /** Where to continue in the stream that has this id now. */
+  resume(entry: Listed): { offset?: string; replaced: boolean } {
+    const known = this.#byId.get(entry.stream_id)
+    if (!known) return { replaced: this.#deleted.has(entry.stream_id) }
+    if (!canContinue(known, entry)) return { replaced: true }
+    known.incarnation = entry.incarnation ?? known.incarnation
     return { offset: known.offset, replaced: false }
   }
 
@@ -52,8 +62,11 @@ export class Positions {
   }
 }
 
-function canBeSameStream(known: Partial<Position>, tail: number, incarnation?: string): boolean {
-  if (known.incarnation && incarnation) return known.incarnation === incarnation
+function canContinue(known: Partial<Position>, entry: Listed): boolean {
+  const { incarnation, tail_offset, retained_offset } = entry
   // `now` and `oldest` are NaN.
-  return !(Number(known.offset) > tail)
+  if (!known.incarnation || !incarnation) return !(Number(known.offset) > tail_offset)
+  // After a redaction, the application could not rebuild what it has from discarded messages.
+  if (retained_offset) return isSameStream(known.incarnation, incarnation)
+  return known.incarnation === incarnation
 }

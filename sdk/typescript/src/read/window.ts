@@ -1,6 +1,8 @@
 /** The list of `useStream`: it follows a stream at one end, and loads older messages at the other. */
 
 import type { ConnectionState } from "../http/connection.js"
+import { pinAfterRedaction } from "../pin.js"
+import { childController } from "../signals.js"
 import type { Stream } from "../stream.js"
 import { wholeNumber } from "./range.js"
 import type { Batch, FollowOptions } from "./reader.js"
@@ -68,9 +70,11 @@ export const CONNECTING: View<never> = { messages: [], status: "connecting", has
 
 export class MessageWindow<T> {
   readonly #stream: Stream<T>
-  readonly #options: UseStreamOptions
+  #options: UseStreamOptions
   readonly #render: (view: View<T>) => void
   readonly #open = new AbortController()
+  /** Aborted when the list is closed, or starts again. */
+  #reading = childController(this.#open.signal)
   #view: View<T> = CONNECTING
   /** The record of each message. A gap leaves a hole, and a bootstrap has no numbers. */
   #records: (number | undefined)[] = []
@@ -93,13 +97,18 @@ export class MessageWindow<T> {
   }
 
   async follow(): Promise<void> {
-    const { signal } = this.#open
-    const onState = (status: ConnectionState) => status === "live" || this.#change({ status })
+    const { signal } = this.#reading
+    let isGone = false
+    const onState = (status: ConnectionState) => {
+      isGone = status === "gone"
+      if (status === "retrying") this.#change({ status })
+    }
     const options = { ...this.#options, signal, onState, onPage: this.#noteOldest }
     try {
       for await (const batch of this.#stream.follow(options)) this.#append(batch)
     } catch (error) {
-      this.#change({ status: this.#view.status === "gone" ? "gone" : "failed", error })
+      if (!this.#restartIfRedacted(error))
+        this.#change({ status: isGone ? "gone" : "failed", error })
     }
   }
 
@@ -117,8 +126,23 @@ export class MessageWindow<T> {
     await this.#loading
   }
 
+  /** Drops the messages, and reads them again. A handle with an incarnation insists on that one. */
+  #restartIfRedacted(error: unknown): boolean {
+    const pin = pinAfterRedaction(error)
+    if (!pin || this.#stream.endpoint.pin) return false
+    this.#reading.abort()
+    this.#reading = childController(this.#open.signal)
+    this.#options = { ...this.#options, incarnation: pin.incarnation }
+    this.#view = CONNECTING
+    this.#records = []
+    this.#next = undefined
+    this.#change({})
+    void this.follow()
+    return true
+  }
+
   async #load(count: number, before: number): Promise<void> {
-    const { signal } = this.#open
+    const { signal } = this.#reading
     const stream = this.#stream.withIncarnation(this.#view.incarnation)
     const options = { last: count, before, skipGaps: true, signal, onPage: this.#noteOldest }
     // The bound rises first. So if live messages push out `before`, the older ones have no room.
@@ -132,10 +156,10 @@ export class MessageWindow<T> {
     } catch (error) {
       this.#maxMessages = bound
       if (this.#view.messages.length > bound) this.#change({})
-      if (signal.aborted) return
+      if (signal.aborted || this.#restartIfRedacted(error)) return
       throw error
     }
-    if (this.#view.record !== before) return
+    if (signal.aborted || this.#view.record !== before) return
     const start = before - older.length
     if (older.length < count) this.#oldest = Math.max(this.#oldest, start)
     this.#records = recordsFrom(start, older).concat(this.#records)
@@ -145,6 +169,8 @@ export class MessageWindow<T> {
   #append(batch: Batch<T>): void {
     const view = this.#view
     const { snapshot = view.snapshot, gap = view.gap, offset, incarnation, record } = batch
+    // A restart after a redaction has to begin at the same place.
+    if (this.#options.offset === "now" && incarnation) this.#options = { ...this.#options, offset }
     const messages = joined(batch.snapshot ? [] : view.messages, batch.messages)
     this.#records = joined(batch.snapshot ? [] : this.#records, recordsFrom(record, batch.messages))
     this.#next = record === undefined ? undefined : record + batch.messages.length

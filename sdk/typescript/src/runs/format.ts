@@ -8,6 +8,7 @@
 
 import type { End, EndReason } from "../answers/relay.js"
 import type { Batch, ReadOptions } from "../read/reader.js"
+import { repeatIfRedacted } from "../read/redactions.js"
 import type { Stream } from "../stream.js"
 import { randomId } from "../write/producer.js"
 
@@ -41,10 +42,12 @@ export function reasonOf(closing: Batch<unknown>, runId: string): EndReason {
 }
 
 /** Reads the `last` messages. Unlike HEAD, it has error codes, which tell the server from a proxy. */
-export async function readTail(stream: Stream, options: ReadOptions): Promise<Batch<unknown>> {
-  let tail: Batch<unknown> = { messages: [], offset: "-1", upToDate: true, closed: false }
-  for await (const batch of stream.read(options)) {
-    tail = { ...batch, messages: [...tail.messages, ...batch.messages] }
-  }
-  return tail
+export function readTail(stream: Stream, options: ReadOptions): Promise<Batch<unknown>> {
+  return repeatIfRedacted(async () => {
+    let tail: Batch<unknown> = { messages: [], offset: "-1", upToDate: true, closed: false }
+    for await (const batch of stream.read(options)) {
+      tail = { ...batch, messages: [...tail.messages, ...batch.messages] }
+    }
+    return tail
+  })
 }

@@ -4,6 +4,7 @@ import { staysSilent } from "../answers/silence.js"
 import { hasCode, ignore, STREAM_ENDED } from "../errors.js"
 import { isTemporary } from "../http/retry.js"
 import type { Batch, FollowOptions } from "../read/reader.js"
+import { followAcrossRedactions } from "../read/redactions.js"
 import { childController } from "../signals.js"
 import type { Stream } from "../stream.js"
 import { endOf, readTail } from "./format.js"
@@ -37,7 +38,9 @@ export async function hasWorker(run: Stream, signal?: AbortSignal): Promise<bool
 /** Like `run.follow`, but a dead worker's run also ends, with `interrupted`. */
 export async function* followWhileAlive(run: Stream, options: FollowOptions) {
   const reading = childController(options.signal)
-  const batches = withoutKeepAlives(run.follow({ ...options, signal: reading.signal }))
+  const batches = withoutKeepAlives(
+    followAcrossRedactions(run.endpoint, { ...options, signal: reading.signal }),
+  )
   try {
     let batch = (await batches.next()).value
     while (batch) {

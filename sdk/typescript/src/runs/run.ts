@@ -3,6 +3,7 @@ import { hasCode, ignore, STREAM_ENDED } from "../errors.js"
 import type { CallOptions } from "../http/connection.js"
 import type { LiveOptions } from "../read/live.js"
 import type { FollowOptions } from "../read/reader.js"
+import { followAcrossRedactions } from "../read/redactions.js"
 import { abortError, throwIfAborted, unlessAborted } from "../signals.js"
 import type { Link, Stream } from "../stream.js"
 import { endOf, isBare, type RunItem, readTail, reasonOf } from "./format.js"
@@ -96,7 +97,7 @@ export class Run<E = unknown> {
   }
 
   #batches(options: FollowOptions) {
-    if (isBare(this.id)) return this.#stream.follow(options)
+    if (isBare(this.id)) return followAcrossRedactions(this.#stream.endpoint, options)
     return followWhileAlive(this.#stream, { ...options, waitForCreation: false })
   }
 

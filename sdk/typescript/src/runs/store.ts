@@ -78,7 +78,8 @@ export class RunStore<E = unknown> {
     try {
       const { id, stream } = await this.#claim(threadId, signal)
       const writing = writeRun(stream, events).catch((error) => this.#onError(error, id))
-      return new Run(id, stream, writing.catch(console.error))
+      // The handle has no incarnation, because a redaction would change that.
+      return new Run(id, this.#streamOf(id), writing.catch(console.error))
     } catch (error) {
       discard(events).catch(() => {})
       throw error

@@ -3,7 +3,7 @@
 import type { Endpoint } from "../endpoint.js"
 import { hasCode } from "../errors.js"
 import type { Request } from "../http/connection.js"
-import { Pin } from "../pin.js"
+import { Pin, pinAfterRedaction } from "../pin.js"
 import { type Folded, firstOf, type Reducer, states } from "./fold.js"
 
 export class StateCache<T, S> {
@@ -38,30 +38,36 @@ export class StateCache<T, S> {
 
   /** The state at the tail of the same stream. */
   catchUp(from: Folded<S>, request: Request): Promise<Folded<S>> {
-    return firstOf(this.#statesAfter(from, request))
+    return firstOf(this.#statesAfter(from, false, request))
   }
 
   /** Begins like `load`, and then stays on that stream. */
-  async *follow(request: Request): AsyncGenerator<Folded<S>, void> {
-    let mayStartAnew = !this.endpoint.pin
-    try {
-      for await (const loaded of this.#statesAfter(this.#newest, request)) {
-        mayStartAnew = false
-        yield loaded
-      }
-    } catch (error) {
-      if (!mayStartAnew || !hasCode(error, "STREAM_REPLACED")) throw error
-      this.#newest = undefined
-      yield* this.#statesAfter(undefined, request)
-    }
+  follow(request: Request): AsyncGenerator<Folded<S>, void> {
+    return this.#statesAfter(this.#newest, true, request)
   }
 
+  /** Loads a redacted stream again. `mayStartAnew` also lets it begin with another stream. */
   async *#statesAfter(
     from: Folded<S> | undefined,
+    mayStartAnew: boolean,
     request: Request,
   ): AsyncGenerator<Folded<S>, void> {
-    const endpoint = from ? this.endpointOf(from) : this.endpoint
-    for await (const loaded of states(endpoint, this.reducer, from, request))
-      yield this.keep(loaded)
+    let endpoint = from ? this.endpointOf(from) : this.endpoint
+    for (;;) {
+      try {
+        for await (const loaded of states(endpoint, this.reducer, from, request)) {
+          mayStartAnew = false
+          yield this.keep(loaded)
+        }
+        return
+      } catch (error) {
+        const pin = pinAfterRedaction(error)
+        const startsAnew = mayStartAnew && hasCode(error, "STREAM_REPLACED")
+        if (this.endpoint.pin || !(pin || startsAnew)) throw error
+        mayStartAnew = false
+        this.#newest = from = undefined
+        endpoint = { ...this.endpoint, pin }
+      }
+    }
   }
 }

@@ -1,6 +1,6 @@
 /** One update of one or several streams: decide, append on a condition, repeat after a conflict. */
 
-import { addNote, Conflict, HeadwaterError, hasCode, hasStatus } from "../errors.js"
+import { addNote, Conflict, HeadwaterError, hasCode, hasStatus, isRedacted } from "../errors.js"
 import type { CallOptions } from "../http/connection.js"
 import { appendAtomically } from "../write/atomic.js"
 import { keyed, keyOf } from "../write/producer.js"
@@ -150,8 +150,10 @@ export class Command<T, S> {
     const hasEnded =
       hasCode(error, "STREAM_REPLACED") ||
       this.#participants.some((participant) => participant.mayCreateAfter(error))
-    // After a retry, the stream that has ended may have stored the events.
-    const isStale = error instanceof Conflict || (hasEnded && !wasRetried)
+    // After a retry, the stream that has ended may have stored the events. A single stream that is
+    // only redacted would have reported the repetition.
+    const mayBeStored = wasRetried && (this.#isAtomic || !isRedacted(error))
+    const isStale = error instanceof Conflict || (hasEnded && !mayBeStored)
     if (!isStale) throw error
     this.#conflicts++
     // The server reports the conflict of a later stream before the repetition of the key.
@@ -187,8 +189,8 @@ export class Command<T, S> {
   #duplicate(stored: StoredKey): Promise<Outcome<T, S>[]> {
     const outcomeOf = async (participant: Participant<T, S>, index: number) => {
       const known = index === 0 ? stored : {}
-      const events = await storedMessages(participant.endpoint, known, this.options.signal)
       await participant.catchUp()
+      const events = await storedMessages(participant.endpoint, known, this.options.signal)
       return { after: participant.folded, events, duplicate: true }
     }
     return allInOrder(this.#participants.map(outcomeOf))

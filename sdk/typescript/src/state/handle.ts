@@ -140,6 +140,7 @@ export class StateHandle<T, S> {
 
   /**
    * Yields the current state and each new one, until the stream is closed. Reconnects by itself.
+   * After a redaction, it yields the state of the redacted events.
    *
    * @example
    * ```ts
@@ -148,10 +149,11 @@ export class StateHandle<T, S> {
    * ```
    */
   async *follow(options: LiveOptions = {}): AsyncGenerator<Loaded<S>, void> {
-    let offset: string | undefined
+    let position: string | undefined
     for await (const folded of live(options, (request) => this.#context.cache.follow(request))) {
-      if (folded.offset === offset) continue
-      offset = folded.offset
+      const reached = `${folded.incarnation} ${folded.offset}`
+      if (reached === position) continue
+      position = reached
       await this.#publish(folded, options.signal)
       yield this.#results.of(folded)
     }

@@ -3,7 +3,7 @@
 import { type Endpoint, pinned } from "../endpoint.js"
 import { hasCode, hasStatus, STREAM_ENDED } from "../errors.js"
 import type { ConnectionState, Request } from "../http/connection.js"
-import { Pin } from "../pin.js"
+import { Pin, pinAfterRedaction } from "../pin.js"
 import { live } from "../read/live.js"
 import { batches } from "../read/reader.js"
 import type { Session } from "../session.js"
@@ -157,7 +157,9 @@ export class OptimisticState<T, S> implements Subscriber<T> {
   async catchUp(signal: AbortSignal): Promise<void> {
     const outbox = this.#outbox
     if (!this.#confirmed || !this.isReading) return
-    const from = this.#confirmed === this.#empty ? undefined : this.#confirmed
+    // After a redaction, the confirmed state is only shown until the next one is loaded.
+    const isCurrent = this.#confirmed.incarnation === this.#endpoint.pin?.incarnation
+    const from = isCurrent && this.#confirmed !== this.#empty ? this.#confirmed : undefined
     const request = { signal, retryForMs: 0 }
     const loaded = await firstOf(states(this.#endpoint, this.#reducer, from, request))
     if (!signal.aborted && this.#isCertain(loaded)) outbox?.states.set(this.#definition, loaded)
@@ -290,25 +292,33 @@ export class OptimisticState<T, S> implements Subscriber<T> {
     }
   }
 
-  /** Loads the stream anew if it cannot continue a state from elsewhere, or had to wait for it. */
-  async *#states(request: Request): AsyncGenerator<Loaded<S>, void> {
+  /** Loads the stream anew if it cannot continue its state, or had to wait for the stream. */
+  async *#states(
+    request: Request,
+    mayWait = this.#waitsForCreation,
+  ): AsyncGenerator<Loaded<S>, void> {
     // A later call can create the stream while the response with the error is under way.
     const earlierCalls = this.#outbox?.settledCalls ?? []
     try {
       return yield* this.#scannedStates(request)
     } catch (error) {
       request.signal?.throwIfAborted()
+      const pin = !this.#givenPin && pinAfterRedaction(error)
+      if (pin) {
+        this.#endpoint = { ...this.#endpoint, pin }
+        this.#followed = undefined
+        return yield* this.#states(request, false)
+      }
       if (isLost(error)) this.#outbox?.onLost(earlierCalls)
       if (this.#takenFrom) {
         this.#dropTakenState(error)
         return yield* this.#states(request)
       }
       const hasExisted = this.#followed?.incarnation ?? this.#givenPin?.incarnation
-      const mayWait = this.#waitsForCreation && !hasExisted
-      if (!(mayWait && hasCode(error, "STREAM_NOT_FOUND"))) throw error
+      if (!(mayWait && !hasExisted && hasCode(error, "STREAM_NOT_FOUND"))) throw error
     }
     yield* this.#untilCreated(request)
-    yield* this.#scannedStates(request)
+    yield* this.#states(request, false)
   }
 
   #dropTakenState(error: unknown): void {

@@ -5,6 +5,7 @@
 
 import type { Endpoint } from "../endpoint.js"
 import type { Bytes } from "../frames.js"
+import { isSameStream } from "../pin.js"
 import type { Loaded, Reducer } from "./fold.js"
 import type { CommandAttempt, CommandOptions } from "./live-state.js"
 
@@ -42,7 +43,7 @@ export const isIncludedAt = <T>({ span }: Call<T>, offset: number): boolean =>
 /** An incarnation that is not known yet can be any. */
 export function isForIncarnation<T>({ endpoint }: Call<T>, incarnation?: string): boolean {
   const own = endpoint.pin?.incarnation
-  return !own || !incarnation || own === incarnation
+  return !own || !incarnation || isSameStream(own, incarnation)
 }
 
 /** Moves the start of a span past the events of other writers that one reader folds. */

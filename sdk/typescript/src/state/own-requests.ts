@@ -14,6 +14,8 @@ import { byteLength } from "../frames.js"
 import type { Request } from "../http/connection.js"
 import { frameworkSignalIn } from "../http/framework-signals.js"
 import { isFromProxy, isTemporary } from "../http/retry.js"
+import { isSameStream, Pin } from "../pin.js"
+import { repeatIfRedacted } from "../read/redactions.js"
 import { childController, onAbort, unlessAborted } from "../signals.js"
 import { randomId, TEMPORARY_PREFIX } from "../write/producer.js"
 import { type Call, isAbsentAt, type OwnCommand } from "./own-events.js"
@@ -109,7 +111,9 @@ function isRetried<T>(error: unknown, retry: OwnCommand<T>["retry"]): boolean {
 
 export async function readTail<T>({ connection, path, pin }: Endpoint<T>, request: Request) {
   const query = { offset: "now" }
-  const { headers } = await connection.send(path.encoded, { ...request, query, pin })
+  const { headers } = await repeatIfRedacted((revised) =>
+    connection.send(path.encoded, { ...request, query, pin: revised ? new Pin(revised) : pin }),
+  )
   return Number(nextOffset(headers))
 }
 
@@ -127,6 +131,6 @@ export async function probeTail<T>(endpoint: Endpoint<T>, parent?: AbortSignal) 
 /** The offset in a result of `send` that has the position of an update of this stream. */
 export function offsetIn<T>(result: unknown, { pin }: Endpoint<T>): number | undefined {
   const { offset, incarnation } = Object(result)
-  const isPosition = incarnation && incarnation === pin?.incarnation && /^\d+$/.test(offset)
-  return isPosition ? Number(offset) : undefined
+  const isOfStream = pin?.incarnation && isSameStream(`${incarnation}`, pin.incarnation)
+  return isOfStream && /^\d+$/.test(offset) ? Number(offset) : undefined
 }

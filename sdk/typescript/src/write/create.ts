@@ -7,6 +7,8 @@ import { STREAM_TTL_HEADER } from "../headers.js"
 import type { CallOptions } from "../http/connection.js"
 import { type Incoming, readAll } from "../http/incoming.js"
 import { jsonArray } from "../json-array.js"
+import { incarnationOf } from "../pin.js"
+import type { Position } from "../read/positions.js"
 
 /** The options of `stream.create`. */
 export interface CreateOptions extends CallOptions {
@@ -42,17 +44,20 @@ export async function create<T>(endpoint: Endpoint<T>, options: CreateOptions): 
 
 /**
  * Creates a JSON stream of a new name with its first message, and without its bucket's rule. Returns
- * the offset after the message. If the server refuses the message, it creates nothing.
+ * the position after the message. If the server refuses the message, it creates nothing.
  */
 export async function createWith<T>(
   { connection, path, codec }: Endpoint<T>,
   message: T,
   ttlSeconds?: number,
-): Promise<string> {
+): Promise<Position> {
   const settings = configuration({ ttlSeconds, retentionRule: "none" })
   const headers = { "content-type": codec.contentType, ...settings }
   const body = jsonArray([codec.encode(message)])
-  const consume = async (incoming: Incoming) => nextOffset((await readAll(incoming)).headers)
+  const consume = async (incoming: Incoming) => {
+    const { headers } = await readAll(incoming)
+    return { offset: nextOffset(headers), incarnation: incarnationOf(headers) }
+  }
   return connection.open(path.encoded, { method: "PUT", headers, body }, consume)
 }
 

@@ -19,6 +19,8 @@ class StoredChat:
     has_answer: bool = True
     # None while the answer runs.
     state: str | None = None
+    # The incarnation in which the answer was read.
+    incarnation: str | None = None
 
     def __post_init__(self) -> None:
         self.messages = apply(self.original, self.changes)

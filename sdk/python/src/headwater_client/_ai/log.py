@@ -10,6 +10,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 
 from .._errors import STREAM_ENDED, ignoring
+from .._pin import repeat_if_redacted, revision_of
 from .._stream import AsyncStream
 from .changes import Json
 
@@ -33,6 +34,8 @@ class Announced:
     is_ambiguous: bool = False
     # The changes that have followed. If it is None, any change since the last turn may have.
     missed: list[Json] | None = None
+    # How often the chat and the answer had been redacted.
+    redactions: int = 0
 
 
 @dataclass
@@ -46,18 +49,22 @@ class ChatLog:
 
     @staticmethod
     async def read(chat: AsyncStream) -> "ChatLog":
-        stream, last = chat.with_incarnation(), RECENT_RECORDS
         with ignoring(*STREAM_ENDED):
-            while True:
-                log = ChatLog(stream, [])
-                async for batch in stream.read(last=last):
-                    log.records += batch.messages
-                    log.offset = batch.offset
-                    log.incarnation = batch.incarnation
-                if len(log.records) < last or len(log.turns) >= 2:
-                    return log
-                last *= 8
+            return await repeat_if_redacted(lambda: ChatLog._read_recent(chat.with_incarnation()))
         return ChatLog(chat, [])
+
+    @staticmethod
+    async def _read_recent(stream: AsyncStream) -> "ChatLog":
+        last = RECENT_RECORDS
+        while True:
+            log = ChatLog(stream, [])
+            async for batch in stream.read(last=last):
+                log.records += batch.messages
+                log.offset = batch.offset
+                log.incarnation = batch.incarnation
+            if len(log.records) < last or len(log.turns) >= 2:
+                return log
+            last *= 8
 
     @property
     def turns(self) -> list[Json]:
@@ -106,7 +113,12 @@ class ChatLog:
             is_stale=is_stale,
             is_ambiguous=is_ambiguous,
             missed=_changes_in(since_oldest) if is_known else None,
+            redactions=newest.get("redactions", 0),
         )
+
+    def count_redactions(self, answer_incarnation: str | None) -> int:
+        """How often the chat's stream and that of its current answer have been redacted."""
+        return revision_of(self.incarnation) + revision_of(answer_incarnation)
 
     async def append(self, record: Json) -> bool:
         """Returns false if the chat has a newer record, or no stream."""

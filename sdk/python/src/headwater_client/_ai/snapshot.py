@@ -4,6 +4,7 @@ import asyncio
 import json
 import logging
 from contextlib import aclosing
+from typing import NamedTuple
 
 from .._errors import STREAM_ENDED, HeadwaterError, ignoring
 from .._messages import to_json
@@ -19,7 +20,12 @@ PREFIX = b'{"chatEvents":'
 DELTAS = {"text-delta": "delta", "reasoning-delta": "delta", "tool-input-delta": "inputTextDelta"}
 
 
-async def load_events(answer: AsyncStream, bootstrap: bool = True) -> list[Json]:
+class Events(NamedTuple):
+    events: list[Json]
+    incarnation: str | None = None
+
+
+async def load_events(answer: AsyncStream, bootstrap: bool = True) -> Events:
     """The events of an answer, from its snapshot if it has one."""
     events: list[Json] = []
     async with aclosing(answer.read(bootstrap=bootstrap)) as batches:
@@ -29,7 +35,7 @@ async def load_events(answer: AsyncStream, bootstrap: bool = True) -> list[Json]
                     return await load_events(answer, bootstrap=False)
                 events = json.loads(batch.snapshot)["chatEvents"]
             events += batch.messages
-    return events
+    return Events(events, batch.incarnation)
 
 
 async def publish_snapshot(answer: AsyncStream) -> None:
@@ -51,7 +57,9 @@ async def _publish(answer: AsyncStream) -> None:
             snapshot = to_json({"chatEvents": compacted.finish()})
             size = int(batch.offset)
             if size - len(snapshot) >= max(MIN_SAVED_BYTES, size / 3):
-                await answer.publish_snapshot(batch.offset, snapshot)
+                # A redaction since the read makes the server refuse the snapshot.
+                pinned = answer.with_incarnation(batch.incarnation)
+                await pinned.publish_snapshot(batch.offset, snapshot)
 
 
 class _CompactedEvents:

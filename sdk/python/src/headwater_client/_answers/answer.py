@@ -7,7 +7,7 @@ from contextlib import suppress
 from typing import Any, Literal
 
 from .._bucket import AsyncBucket
-from .._errors import STREAM_ENDED, Cancelled, HeadwaterError, ignoring
+from .._errors import Cancelled, HeadwaterError, has_ended, ignoring
 from .._http import Request
 from .._http.retries import LIVE, ONCE_IN_BACKGROUND
 from .._messages import to_json
@@ -194,7 +194,7 @@ class Answer:
         try:
             response = await self._session.request(request, ONCE_IN_BACKGROUND, self._stream._pin)
         except HeadwaterError as error:
-            if error.code in STREAM_ENDED:
+            if has_ended(error):
                 raise
             if method == "HEAD" and error.status in (404, 410):
                 # Only a body shows whether this is the answer of the server or of a proxy.

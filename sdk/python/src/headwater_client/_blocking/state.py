@@ -93,6 +93,8 @@ class StateHandle(Generic[State]):
     def follow(self, *, retry_for: float | None = None) -> Generator[Loaded[State], None, None]:
         """Yields the current state and each new one, until the stream is closed.
 
+        After a redaction, it yields the state of the redacted events.
+
         ```python
         count = StateDefinition(name="count", version=1, initial=0, fold=lambda n, _: n + 1)
         for loaded in stream.state(count).follow():

@@ -133,9 +133,12 @@ def error_of(method: str, response: Response) -> HeadwaterError:
     except (ValueError, KeyError, TypeError):  # The answer to a HEAD, or of a proxy.
         if is_problem and method != "HEAD" and not response.body.rstrip().endswith(b"}"):
             return incomplete(f"the body of a {response.status} breaks off")
-        code, detail = None, responses.get(response.status, "")
+        problem, code, detail = {}, None, responses.get(response.status, "")
     seconds = response.headers.get("Retry-After", "")
-    return refusal(detail, response.status, code, int(seconds) if seconds.isdecimal() else 0)
+    error = refusal(detail, response.status, code, int(seconds) if seconds.isdecimal() else 0)
+    if problem.get("redacted"):
+        error._redacted_incarnation = response.headers.get("Stream-Incarnation")
+    return error
 
 
 def number_in(response: Response, header: str) -> int | None:

@@ -5,7 +5,7 @@ from contextlib import aclosing, closing
 from dataclasses import dataclass
 
 from .._address import BEGINNING
-from .._errors import STREAM_ENDED, HeadwaterError, ignoring, with_remark
+from .._errors import STREAM_ENDED, HeadwaterError, with_remark
 from .._messages import is_json_type
 from .._read.reader import OLDEST
 from .._results import Batch, BucketBatch, Gap
@@ -47,6 +47,8 @@ class BucketFollower:
         self._snapshots = SnapshotReads(self.session, self._stream_of)
         # The error of a message that Python cannot hold. It waits for the other streams' batches.
         self._unreadable: ValueError | None = None
+        # A redaction has ended the read of a stream, which the next changes name again.
+        self._awaits_redacted = False
 
     async def batches(self) -> Batches:
         retries = self.session.following(self.retry_for)
@@ -54,6 +56,7 @@ class BucketFollower:
         is_listing, has_news = False, True
         async with aclosing(feed_pages(self.session, self.bucket, self.prefix, retries)) as pages:
             async for page in pages:
+                self._awaits_redacted &= is_listing
                 async with aclosing(self._process(page, reads)) as lists:
                     async for batches in lists:
                         has_news |= bool(batches)
@@ -61,7 +64,7 @@ class BucketFollower:
                 is_listing = (is_listing or page.begins_listing) and not page.ends_listing
                 if self._unreadable and not is_listing:
                     raise self._unreadable
-                if self.on_caught_up and has_news and not is_listing:
+                if self.on_caught_up and has_news and not (is_listing or self._awaits_redacted):
                     has_news = False
                     await self.session.runtime.call(self.on_caught_up)
 
@@ -111,8 +114,7 @@ class BucketFollower:
         for entry in entries:
             if entry["status"] == "Deleted":
                 continue
-            tail, incarnation = entry["tail_offset"], entry.get("incarnation")
-            offset, replaced = self.positions.resume(entry["stream_id"], tail, incarnation)
+            offset, replaced = self.positions.resume(entry)
             if self.skip_inherited:
                 offset = _after_inherited(entry, offset)
             if not (offset == "-1" or offset.isdecimal()):
@@ -120,7 +122,7 @@ class BucketFollower:
                 continue
             stream = self._with_beginning(Unread(entry, offset, replaced))
             # A stream without messages can have a snapshot.
-            if replaced or stream.needs_snapshot or max(int(offset), 0) != tail:
+            if replaced or stream.needs_snapshot or max(int(offset), 0) != entry["tail_offset"]:
                 yield stream
 
     def _with_beginning(self, stream: Unread) -> Unread:
@@ -157,7 +159,7 @@ class BucketFollower:
             bootstrap=self.bootstrap,
             opened=self._snapshots.take(unread),
         )
-        with ignoring(*STREAM_ENDED), closing(reader):
+        try:
             while True:
                 batch = await reader.next_batch()
                 self._snapshots.on_batch(batch)
@@ -166,8 +168,17 @@ class BucketFollower:
                 yield [self._advance(unread, unread.to_bucket_batch(batch))]
                 if batch.up_to_date or batch.closed:
                     return
-        # The next changes have the new stream, if there is one.
-        yield self._delete(unread.entry["stream_id"])
+        except HeadwaterError as error:
+            if error.code not in STREAM_ENDED:
+                raise
+            is_redacted = bool(error._redacted_incarnation)
+        finally:
+            reader.close()
+        # The next changes have the redacted stream, or the new one if there is one.
+        if is_redacted:
+            self._awaits_redacted = True
+        else:
+            yield self._delete(unread.entry["stream_id"])
 
     def _advance(self, stream: Unread, batch: BucketBatch) -> BucketBatch:
         # A position of 0 would skip a snapshot that is published there later.

@@ -3,6 +3,9 @@
 from collections import OrderedDict
 from collections.abc import Mapping
 
+from .._pin import is_same_stream
+from .feed import Entry
+
 MAX_DELETED_IDS = 100_000
 
 #: An offset and its incarnation.
@@ -26,16 +29,22 @@ class Positions:
         self._by_id[stream_id] = position
         self._deleted.pop(stream_id, None)
 
-    def resume(self, stream_id: str, tail: int, incarnation: str | None) -> tuple[str, bool]:
+    def resume(self, entry: Entry) -> tuple[str, bool]:
         """Where to continue in the stream that has this id now, and whether it replaces another."""
+        stream_id, incarnation = entry["stream_id"], entry.get("incarnation")
         if stream_id not in self._by_id:
             return "-1", stream_id in self._deleted
         offset, known = self._by_id[stream_id]
-        is_beyond_tail = offset.isdecimal() and int(offset) > tail
-        is_replaced = known != incarnation if known and incarnation else is_beyond_tail
+        if not (known and incarnation):
+            is_replaced = offset.isdecimal() and int(offset) > entry["tail_offset"]
+        elif entry.get("retained_offset"):
+            # After a redaction, the application could not rebuild what the discarded messages gave.
+            is_replaced = not is_same_stream(known, incarnation)
+        else:
+            is_replaced = known != incarnation
         if is_replaced:
             return "-1", True
-        self._by_id[stream_id] = offset, known or incarnation
+        self._by_id[stream_id] = offset, incarnation or known
         return offset, False
 
     def delete(self, stream_id: str) -> bool:

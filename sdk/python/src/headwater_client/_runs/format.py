@@ -7,9 +7,13 @@ thread cannot make a backend read or stop the run of another.
 
 import re
 import secrets
+from collections.abc import AsyncGenerator
+from contextlib import aclosing
 from dataclasses import replace
 from typing import Any, Literal, TypedDict, cast, get_args
 
+from .._errors import HeadwaterError
+from .._pin import repeat_if_redacted
 from .._results import Batch
 from .._stream import AsyncStream
 
@@ -76,5 +80,27 @@ def reason_of(closing: Batch, run_id: str) -> EndReason:
 
 async def read_tail(stream: AsyncStream, last: int) -> Batch:
     """The `last` messages. Unlike HEAD, it has error codes, which tell the server from a proxy."""
-    batches = [batch async for batch in stream.read(last=last)]
+
+    async def read() -> list[Batch]:
+        return [batch async for batch in stream.read(last=last)]
+
+    batches = await repeat_if_redacted(read)
     return replace(batches[-1], messages=[each for batch in batches for each in batch.messages])
+
+
+async def follow_across_redactions(
+    stream: AsyncStream, last: int | None
+) -> AsyncGenerator[Batch, None]:
+    """Like `stream.follow`, but after a redaction it continues behind the last batch."""
+    offset = "-1"
+    while True:
+        try:
+            async with aclosing(stream.follow(offset, last=last)) as batches:
+                async for batch in batches:
+                    offset, last = batch.offset, None
+                    yield batch
+            return
+        except HeadwaterError as error:
+            if not error._redacted_incarnation:
+                raise
+            stream = stream.with_incarnation(error._redacted_incarnation)

@@ -11,7 +11,7 @@ from .._http.retries import NEVER, is_temporary
 from .._results import Batch
 from .._scheduler import Signal
 from .._stream import AsyncStream
-from .format import end_of, read_tail
+from .format import end_of, follow_across_redactions, read_tail
 
 # Short, because a caller waits for its refusal.
 START_PROBE_SECONDS = 0.5
@@ -36,7 +36,7 @@ async def has_worker(run: AsyncStream) -> bool:
 
 async def follow_while_alive(run: AsyncStream, last: int | None) -> AsyncGenerator[Batch, None]:
     """Like `run.follow`, but a dead worker's run also ends, with `interrupted`."""
-    async with aclosing(run.follow(last=last)) as batches:
+    async with aclosing(follow_across_redactions(run, last)) as batches:
         yield (batch := await anext(batches))
         while not batch.closed:
             yield (batch := await _next_or_end(run, batches, batch))

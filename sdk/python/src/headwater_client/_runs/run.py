@@ -9,7 +9,16 @@ from .._answers.answer import stop
 from .._errors import STREAM_ENDED, HeadwaterError, ignoring
 from .._results import Batch, Link
 from .._stream import AsyncStream
-from .format import EndReason, RunEnd, RunEvent, end_of, is_bare, read_tail, reason_of
+from .format import (
+    EndReason,
+    RunEnd,
+    RunEvent,
+    end_of,
+    follow_across_redactions,
+    is_bare,
+    read_tail,
+    reason_of,
+)
 from .liveness import follow_while_alive
 from .worker import note_end
 
@@ -79,7 +88,7 @@ class AsyncRun:
 
     def _batches(self, last: int | None = None) -> AsyncGenerator[Batch, None]:
         if is_bare(self.id):
-            return self._stream.follow(last=last)
+            return follow_across_redactions(self._stream, last)
         return follow_while_alive(self._stream, last)
 
     def _events_of(self, messages: list[Any]) -> list[Any]:

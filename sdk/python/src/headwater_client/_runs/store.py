@@ -102,7 +102,8 @@ class AsyncRunStore:
                 await self._bucket._session.runtime.end(events)
             raise
         writing = await start_writing(stream, events, lambda error: self._on_error(error, run_id))
-        return AsyncRun(run_id, stream, writing)
+        # The handle has no incarnation, because a redaction would change that.
+        return AsyncRun(run_id, self._stream_of(run_id), writing)
 
     async def newest(self, thread_id: str) -> AsyncRun | None:
         """Finds the thread's newest run. Returns None if it has none, or if that has expired."""

@@ -122,8 +122,10 @@ class Command:
             return None if is_outdated else await self._refuse(error)
         is_conflict = isinstance(error, Conflict)
         has_ended = any(each.can_start_anew_after(error) for each in self._participants)
-        # After a retry, the stream that has ended may have stored the events.
-        if not is_conflict and (was_retried or not has_ended):
+        # After a retry, the stream that has ended may have stored the events. A single stream that
+        # is only redacted would have reported the repetition.
+        may_be_stored = was_retried and (self._is_atomic or not error._redacted_incarnation)
+        if not is_conflict and (may_be_stored or not has_ended):
             raise error
         self._conflicts += 1
         # The server reports the conflict of a later stream before the repetition of the key.

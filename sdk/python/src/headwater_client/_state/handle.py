@@ -2,7 +2,7 @@
 
 import time
 from collections.abc import AsyncGenerator
-from contextlib import AsyncExitStack, closing
+from contextlib import AsyncExitStack, aclosing, closing
 from copy import copy
 from functools import partial
 from typing import Any, Generic
@@ -11,6 +11,7 @@ from .._endpoint import Endpoint
 from .._errors import HeadwaterError, ignoring, log
 from .._http.retries import Retries, is_temporary
 from .._leases import checked_lease
+from .._pin import repeat_if_redacted
 from .command import Command, Decision
 from .decisions import Decide, decided_events
 from .definition import Loaded, State, StateDefinition, Updated
@@ -106,6 +107,20 @@ class AsyncStateHandle(Generic[State]):
         """
         retries = self._session.following(retry_for)
         loader = await self._catch_up(retries)
+        while True:
+            try:
+                async with aclosing(self._states_from(loader)) as states:
+                    async for loaded in states:
+                        yield loaded
+                return
+            except HeadwaterError as error:
+                if not loader.can_restart_after(error):
+                    raise
+                loader = loader.after_redaction(error)
+
+    async def _states_from(self, loader: Loader[State]) -> AsyncGenerator[Loaded[State], None]:
+        if not loader.has_state:
+            await loader.load()
         yield await self._result(loader.keep())
         while True:
             with closing(loader.reader()) as reader, ignoring("OFFSET_TRIMMED"):
@@ -141,8 +156,12 @@ class AsyncStateHandle(Generic[State]):
         except HeadwaterError as error:
             if not self._can_start_anew(error):
                 raise
-            loader = self._loader(None, retries)
-            await loader.load()
+            return await repeat_if_redacted(partial(self._load_anew, retries))
+        return loader
+
+    async def _load_anew(self, retries: Retries) -> Loader[State]:
+        loader = self._loader(None, retries)
+        await loader.load()
         return loader
 
     def _can_start_anew(self, error: HeadwaterError) -> bool:

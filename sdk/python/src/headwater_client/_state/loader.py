@@ -44,6 +44,7 @@ class Loader(Generic[State]):
         retries: Retries,
         remember: Callable[[Kept[State]], None],
     ) -> None:
+        self._has_given_pin = endpoint.pin is not None
         self.endpoint = endpoint.pinned(kept.incarnation if kept else None)
         self.retries = retries
         self.offset = kept.offset if kept else "-1"
@@ -57,8 +58,23 @@ class Loader(Generic[State]):
             self.folded = kept.folded
 
     @property
+    def has_state(self) -> bool:
+        return self._publisher is not None
+
+    @property
     def must_load(self) -> bool:
         return not self._publisher or self._publisher.is_superseded
+
+    def can_restart_after(self, error: HeadwaterError) -> bool:
+        """Whether the stream is only redacted, and the application has set no incarnation."""
+        return bool(error._redacted_incarnation) and not self._has_given_pin
+
+    def after_redaction(self, error: HeadwaterError) -> "Loader[State]":
+        """A loader without a state, for the stream as it is now."""
+        unpinned = self.endpoint._replace(pin=None)
+        loader = Loader(unpinned, self._reducer, None, self.retries, self._remember)
+        loader.endpoint = unpinned.pinned(error._redacted_incarnation)
+        return loader
 
     def keep(self) -> Kept[State]:
         """Gives the handle the present state."""

@@ -61,8 +61,13 @@ class Participant(Generic[State]):
 
     async def catch_up(self) -> None:
         """Reads to the tail of the same stream."""
-        if not self.is_missing:
-            await self._read_to_tail()
+        while not self.is_missing:
+            try:
+                return await self._read_to_tail()
+            except HeadwaterError as error:
+                if not self.loader.can_restart_after(error):
+                    raise
+                self.loader = self.loader.after_redaction(error)
 
     def can_start_anew_after(self, error: HeadwaterError) -> bool:
         if error.code == "STREAM_NOT_FOUND":
