@@ -5,7 +5,7 @@
 //! | [`UplinkSign`] | likely cause | limit |
 //! | --- | --- | --- |
 //! | `Lost` | the process has died | one heartbeat is overdue |
-//! | `Silent` | the machine is lost | twice the time between two heartbeats |
+//! | `Silent` | the machine is lost | two heartbeat intervals, or more after a late heartbeat |
 //! | any other | | [`Settings::takeover_after`] |
 //!
 //! An owner that writes to the store while it misses pings is alive, and only cut off from this
@@ -31,6 +31,11 @@ const RECENT_REQUESTS: usize = 64;
 /// The limit for a silent uplink allows for the latest of this many recent heartbeats. They show
 /// that the owner's PUTs are slow, which the standby's own GETs do not.
 const RECENT_HEARTBEATS: usize = 3;
+
+/// That limit grows by this many times the lateness. The polls see only a part of it. And the next
+/// heartbeat can be much later still: a slow PUT may arrive although the owner has given it up, and
+/// the owner then spends seconds on further attempts.
+const LATENESS_FACTOR: u32 = 8;
 
 /// Missed pings count only up to the default of [`Settings::takeover_after`], and up to the
 /// interval of an owner with that default. An operator who sets more expects longer pauses.
@@ -190,7 +195,9 @@ impl Silence {
         self.log.filter(|log| log.until >= log.since + interval / 2)?;
         let limit = match self.sign {
             UplinkSign::Lost => interval + LATENESS_MAX.min(interval / 2),
-            UplinkSign::Silent if self.heeds_pings() => (interval + longest(&self.lateness)) * 2,
+            UplinkSign::Silent if self.heeds_pings() => {
+                interval * 2 + longest(&self.lateness) * LATENESS_FACTOR
+            }
             _ => return None,
         };
         Some(limit + longest(&self.requests) * 2)
@@ -331,11 +338,11 @@ mod tests {
     #[test]
     fn a_late_heartbeat_extends_the_limit_until_three_more_have_come() {
         let wait_after = |heartbeats: &'static [u64]| {
-            let signs = &[(0, Alive), (7_000, Silent)];
+            let signs = &[(0, Alive), (5_500, Silent)];
             Script { heartbeats, signs, ..LOST_MACHINE }.run().unwrap() - heartbeats.last().unwrap()
         };
-        assert_eq!(wait_after(&[1_200, 2_400, 3_600, 6_700]), 6_000);
-        assert_eq!(wait_after(&[1_200, 4_300, 5_500, 6_700]), 6_000);
-        assert_eq!(wait_after(&[3_100, 4_300, 5_500, 6_700]), 2_400);
+        assert_eq!(wait_after(&[1_200, 2_400, 3_600, 5_200]), 4_800);
+        assert_eq!(wait_after(&[1_200, 2_800, 4_000, 5_200]), 4_800);
+        assert_eq!(wait_after(&[1_600, 2_800, 4_000, 5_200]), 2_400);
     }
 }

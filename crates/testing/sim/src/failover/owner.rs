@@ -71,7 +71,13 @@ impl World {
             missing_objects: 0,
         };
         (owner.heartbeats, owner.heartbeat_at) = (owner.heartbeats + 1, self.now + interval_ms);
-        owner.in_flight = Some((self.now + self.put_time(), heartbeat));
+        let took = self.put_time();
+        owner.in_flight = Some((self.now + took, heartbeat));
+        // The first attempt reaches the store even if it times out, but the owner repeats it.
+        if let Some(lost) = self.slowness.as_mut().map(|slow| slow.time_out(took)) {
+            let gap = ms(self.nodes[no].settings.heartbeat_gap());
+            owner.heartbeat_at = owner.heartbeat_at.max(self.now + lost + took + gap);
+        }
         if self.now >= owner.serves_at {
             self.report(no, owner.epoch, u64::from(has_uplinks));
         }

@@ -14,6 +14,9 @@ const HARMLESS_PAUSE: Ms = 2_400;
 /// The longest PUT of a slow store.
 const SLOW_PUT: Ms = 2_500;
 
+/// The timeout of a heartbeat while the store is fast.
+const FIRST_TIMEOUT: Ms = 700;
+
 /// A partition and slow PUTs cause no failover if they begin at least this far apart.
 const FAULTS_APART: Ms = 4 * SECOND;
 
@@ -87,9 +90,9 @@ impl World {
 
     fn slow_down(&mut self) {
         let longest = *self.rng.pick(&[SECOND, 1_500, 2 * SECOND, SLOW_PUT]);
-        let shortest = *self.rng.pick(&[longest / 2, longest]);
+        let shortest = *self.rng.pick(&[longest * 3 / 4, longest]);
         let has_lapses = longest >= 2 * SECOND && self.rng.one_in(2);
-        self.slowness = Some(Slowness { shortest, longest, has_lapses });
+        self.slowness = Some(Slowness { shortest, longest, has_lapses, timeout: FIRST_TIMEOUT });
         self.log(format_args!("the owner's requests take {shortest} to {longest} ms"));
     }
 

@@ -47,6 +47,19 @@ pub(super) struct Slowness {
     pub(super) longest: Ms,
     /// Whether its GETs are as slow as its PUTs, so that its lease lapses.
     pub(super) has_lapses: bool,
+    /// The timeout of an attempt to write the heartbeat. It doubles until an attempt succeeds.
+    pub(super) timeout: Ms,
+}
+
+impl Slowness {
+    /// The time of the attempts that time out, if each PUT takes `took`.
+    pub(super) fn time_out(&mut self, took: Ms) -> Ms {
+        let mut lost = 0;
+        while self.timeout <= took {
+            (lost, self.timeout) = (lost + self.timeout, 2 * self.timeout);
+        }
+        lost
+    }
 }
 
 /// The way of the connections that one node opens to another.
