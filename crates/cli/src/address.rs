@@ -13,7 +13,7 @@ use crate::text::printable;
 
 /// A stream: `BUCKET/STREAM`, `/ds/BUCKET/STREAM` or `/v1/stream/PATH`. Names are plain text and
 /// percent-encoded only here.
-#[derive(Debug, Clone, PartialEq, Eq, Display)]
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Display)]
 #[display("{text}")]
 pub(crate) struct StreamAddress {
     /// As it was written.
@@ -25,7 +25,7 @@ pub(crate) struct StreamAddress {
 }
 
 /// One of the server's three URL surfaces (`protocol.md` §1.1).
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Surface {
     /// `/BUCKET/STREAM`: publishing a snapshot trims nothing.
     Root,

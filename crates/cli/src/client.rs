@@ -45,6 +45,8 @@ use crate::failure::hint::Subject;
 pub(crate) const EARLIEST: &str = "-1";
 /// The retention rule that keeps everything.
 pub(crate) const NO_RETENTION_RULE: &str = "none";
+/// Larger than the server's limit of 16 KiB.
+pub(crate) const ATTRIBUTES_BYTES_MAX: u64 = 1 << 20;
 /// The most requests that a command sends at a time. macOS allows 256 open files by default.
 pub(crate) const CONNECTIONS_MAX: usize = 128;
 /// More would keep the places of a server near its limit, while other requests wait for one.

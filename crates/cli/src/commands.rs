@@ -31,6 +31,7 @@ mod ls;
 mod producers;
 mod purge;
 mod read;
+mod redact;
 mod restore_stream;
 mod retain;
 mod retention_rule;
@@ -105,6 +106,7 @@ pub(crate) enum Verb {
     Snapshot(snapshot::Verb),
     Retain(retain::Args),
     RetentionRule(retention_rule::Args),
+    Redact(redact::Args),
     Purge(purge::Args),
     Bootstrap(bootstrap::Args),
     #[command(subcommand)]
@@ -145,7 +147,7 @@ Exit codes:
     0  success (even if the reader of stdout has exited)
     1  any other failure
     2  wrong usage or configuration
-    3  not found or gone (404, 410)
+    3  not found or gone (404, 410); no match (redact)
     4  conflict or precondition failed (409, 412, a fenced producer)
     5  not authenticated or not allowed (401, 403)
     6  server unavailable (no connection, 408, 429, 502, 503, 504, 507), or stopped after a
@@ -194,6 +196,7 @@ pub(crate) fn run(
         Verb::Snapshot(verb) => snapshot::run(verb, screen),
         Verb::Retain(args) => retain::run(&args, screen),
         Verb::RetentionRule(args) => retention_rule::run(&args, screen),
+        Verb::Redact(args) => redact::run(&args),
         Verb::Purge(args) => purge::run(&args, screen),
         Verb::Bootstrap(args) => bootstrap::run(&args),
         Verb::Attrs(verb) => attrs::run(verb),

@@ -63,6 +63,7 @@ pub(crate) struct Report {
     retained_offset: Option<String>,
     code: Option<String>,
     limit: Option<u64>,
+    stream: Option<String>,
 }
 
 impl Failure {
@@ -127,6 +128,7 @@ impl Failure {
             retained_offset: problem.retained_offset.clone(),
             code: problem.code.clone(),
             limit: problem.limit,
+            stream: problem.stream.clone(),
         }))
     }
 
@@ -255,6 +257,12 @@ impl Failure {
     pub(crate) fn limit(&self) -> Option<u64> {
         let Self::Reported(report) = self else { return None };
         report.limit
+    }
+
+    /// The stream that the server's error names.
+    pub(crate) fn stream(&self) -> Option<&str> {
+        let Self::Reported(report) = self else { return None };
+        report.stream.as_deref()
     }
 
     /// Where the stream begins now, if the requested messages were discarded.

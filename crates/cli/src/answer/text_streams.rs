@@ -55,6 +55,11 @@ impl TextStreams {
         say(format_args!("{self} have the chat's text; `{command}` exports them"));
     }
 
+    pub(crate) fn not_redacted(&self) -> String {
+        let command = format!("headwater redact {} --text-file FILE", self.arguments(""));
+        format!("{self} have the chat's text, and are not searched; `{command}` redacts them")
+    }
+
     fn arguments(&self, positional: &str) -> String {
         let namespace = shell(&self.namespace.to_string());
         format!("{namespace}{positional} --prefix {}", shell(&self.prefix))

@@ -5,6 +5,7 @@ use std::str::FromStr;
 use derive_more::Display;
 use headwater_client::escape;
 use headwater_contract::member;
+use headwater_core::wire::path::parse_stream;
 use http::Method;
 use serde_json::Value;
 
@@ -144,6 +145,19 @@ impl Selection {
         Failure::new(Exit::Failed, format!("cannot list the streams of {}", self.namespace))
             .causes([why])
     }
+}
+
+/// The stream with the percent-encoded `path`, as in a response. A stream has only one such
+/// address, whichever surface the path has.
+pub(crate) fn address_of(path: &str) -> Result<StreamAddress, Failure> {
+    let name = parse_stream(path).map_err(|invalid| {
+        Failure::new(Exit::Failed, "not the name of a stream").causes([printable(&invalid.detail)])
+    })?;
+    let namespace = match name.bucket_str() {
+        "" => Namespace::Base,
+        bucket => Namespace::Bucket(bucket.to_owned()),
+    };
+    namespace.stream(name.local())
 }
 
 /// The error for `--prefix` with the name of one stream.

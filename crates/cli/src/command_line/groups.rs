@@ -8,7 +8,7 @@ use clap::Command;
 const GROUPS: [(&str, &str); 8] = [
     ("Everyday", "dev ls read tail append create head delete"),
     ("Stream", "info attrs close fork forks producers boundary changes subscription"),
-    ("Snapshot and retention", "snapshot bootstrap retain retention-rule purge"),
+    ("Snapshot and retention", "snapshot bootstrap retain retention-rule redact purge"),
     ("Bucket and access", "bucket limits usage key link whoami audit"),
     ("Server", "serve config check top stats cluster"),
     ("Backup and copy", "backup restore go-live restore-stream import export verify inspect"),

@@ -3,9 +3,9 @@
 use http::Method;
 
 use crate::address::StreamAddress;
-use crate::client::Client;
 use crate::client::link::OrLink;
 use crate::client::server_args::ServerArgs;
+use crate::client::{ATTRIBUTES_BYTES_MAX, Client};
 use crate::failure::Outcome;
 use crate::input;
 use crate::output::screen::{print, say};
@@ -51,9 +51,6 @@ const EXAMPLES: &str = "\
 Examples:
   headwater attrs merge demo/hello '{\"owner\":\"ops\"}'
   headwater attrs get demo/hello";
-
-/// Larger than the server's limit of 16 KiB.
-const ATTRIBUTES_BYTES_MAX: u64 = 1 << 20;
 
 pub(crate) fn run(verb: Verb) -> Outcome {
     match verb {

@@ -11,6 +11,8 @@ pub(crate) struct Problem {
     pub(crate) detail: Option<String>,
     pub(crate) limit: Option<u64>,
     pub(crate) limit_name: Option<String>,
+    /// The stream that the error is about, if the request has several.
+    pub(crate) stream: Option<String>,
     /// From the headers of a 410: where the stream begins now.
     pub(crate) retained_offset: Option<String>,
     /// From the headers of a 410: whether no snapshot covers the discarded messages.
@@ -30,7 +32,8 @@ impl Problem {
         let code = code.or_else(|| text(member!(Readiness.status)));
         let limit_name = text(member!(ErrorDetails.limit_name));
         let limit = document[member!(ErrorDetails.limit)].as_u64();
-        Self { code, title, detail, limit, limit_name, ..Self::default() }
+        let stream = text(member!(Problem.stream));
+        Self { code, title, detail, limit, limit_name, stream, ..Self::default() }
     }
 
     /// Uses a short plain-text body as the detail.

@@ -46,6 +46,7 @@ const VERBS: &[&[&str]] = &[
     &["snapshot", "show"],
     &["retain"],
     &["retention-rule"],
+    &["redact"],
     &["purge"],
     &["bootstrap"],
     &["attrs", "get"],

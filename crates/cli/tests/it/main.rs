@@ -42,6 +42,7 @@ mod pipelines;
 mod portable;
 mod private_files;
 mod read_end;
+mod redact;
 mod reserved_names;
 mod restores;
 mod resumed_appends;
