@@ -10,6 +10,7 @@ import signal
 import unittest
 
 from tests.docs.terminal import PATIENCE_SECONDS, Terminal, block, set_up
+from tests.support.server import files
 
 
 def setUpModule():
@@ -25,6 +26,7 @@ class Operator(Terminal):
             "headwater backup", *with_a_store, "headwater serve --paused", "headwater go-live",
             "headwater delete"])  # test_scope_streams.py
         self.assert_all_blocks_are("docs/audit-log.md", ["headwater audit"])
+        self.assert_all_blocks_are("docs/erasure.md", ["headwater create", "headwater redact"])
         self.assert_all_blocks_are("docs/stores.md", ["openssl req"])
         self.assert_all_blocks_are("docs/limits.md", ["headwater limits set"])
         self.assert_all_blocks_are("docs/metrics.md", ["OTEL_"])
@@ -130,6 +132,23 @@ class Operator(Terminal):
         self.type("headwater delete demo/events --yes")
         _, status = map(self.type, block("docs/cli.md", "headwater purge"))
         self.assertIn("oldest_deletion_age_ms\t-\n", status)
+
+    def test_a_redaction_and_a_purge_leave_the_secret_in_no_file(self):
+        self.leave_open("headwater dev", "listening on")
+        create, save, redact, read, purge, remove = block("docs/erasure.md", "headwater create")
+        self.type(create)
+        self.assertTrue(any(b"It is hunt" in content for _, content in files(self.work)))
+        *_, printed = map(self.type, [save, redact, read])
+        self.assertEqual(json.loads(printed), [{"text": "It is xxxx"}, {"text": "xxx."}])
+
+        chat = ["demo/chat-7", "demo/answer-7.a"]
+        for stream in chat:
+            self.type(f"headwater create {stream} --content-type text/plain --data hunter2")
+        self.type(*block("docs/erasure.md", "headwater redact"))
+        self.assertEqual([self.type(f"headwater read {it}") for it in chat], 2 * ["xxxxxxx"])
+        self.type(purge)
+        self.type(remove)
+        self.assertEqual([name for name, content in files(self.work) if b"hunt" in content], [])
 
     def test_the_audit_log_shows_a_deletion(self):
         self.leave_open("headwater dev", "listening on")

@@ -27,6 +27,7 @@ for (const note of "abc")
   await handle.update(() => [{ note }]).catch(({ code }) => console.log(code))
 """
 PAY = START[1]
+CARD = "4111111111111111"
 
 
 def setUpModule():
@@ -64,7 +65,7 @@ class Repairs(Terminal):
         query = f"offset={head['next_offset']}&incarnation={head['incarnation']}"
         return self.ask(f"curl -i '{URL}?{query}'")[0]
 
-    def has_secret(self, secret=b"hunter2"):
+    def has_secret(self, secret=CARD.encode()):
         return any(secret in content for _, content in files(self.work))
 
     def test_the_recipes_work_in_their_order(self):
@@ -97,10 +98,12 @@ class Repairs(Terminal):
 
         events = self.type("headwater read demo/account")
         self.assertTrue(self.has_secret())
+        with self.assertRaisesRegex(AssertionError, "not inside one JSON string"):
+            self.type(f"headwater redact demo/account --text-file - --yes <<<{CARD}")
         self.follow(COPY_CLEAN, REPLACE)
         self.assertFalse(self.has_secret())
         cleaned = self.type("headwater read demo/account")
-        self.assertEqual(cleaned, events.replace("hunter2", "removed"))
+        self.assertEqual(cleaned, events.replace(CARD, "0"))
         self.follow(STORE_KEYS)
         self.assertFalse(self.is_retry_stored())
 
@@ -124,7 +127,7 @@ class Repairs(Terminal):
         # The repair is interrupted after the delete, and its files are lost.
         self.follow(REPLACE[:1], ["rm -r saved clean.ndjson backup"], REPLACE[1:2])
         cleaned = self.type("headwater read demo/account")
-        self.assertEqual(cleaned, events.replace("hunter2", "removed"))
+        self.assertEqual(cleaned, events.replace(CARD, "0"))
 
     def test_the_example_of_the_reference_can_run_twice(self):
         for code in 2 * code_blocks("docs/reference/state.md", "js"):
