@@ -4,6 +4,7 @@
 use headwater_contract::FrameResult;
 use headwater_core::command::AppendReceipt;
 use headwater_core::ids::{Offset, RecordRange};
+use headwater_core::position::ReadTag;
 use headwater_core::refusal::Refusal;
 use headwater_core::stream::condition::Conditions;
 use headwater_core::wire::batch::{BatchFields, frames};
@@ -106,7 +107,11 @@ pub(crate) async fn append(
         (last.map(|last| last.tag), last.map_or(metadata.tail, |last| last.next_offset));
     let mut reply = reply(outcomes, asked, tail, fields);
     match tag {
-        Some(tag) => owner.handle.set_state_tag(reply.headers_mut(), tag),
+        Some(tag) => {
+            // Only the first written frame has the conditions, and with them an earlier revision.
+            let tag = ReadTag { revision: stream.revision, ..tag };
+            owner.handle.set_state_tag(reply.headers_mut(), tag);
+        }
         None => owner.handle.set_incarnation(reply.headers_mut(), stream),
     }
     Ok(reply)

@@ -21,7 +21,7 @@ fn redacted() -> (Headwater, String, String) {
 fn a_writer_goes_on_with_its_earlier_revision_and_gets_it_back() {
     let (server, old, _) = redacted();
     let send = |request: Request| server.send(request.header(INCARNATION, &old));
-    let batch = post(format!("{CHAT}/append-batch")).text(b"\0\0\0\x01c");
+    let batch = post(format!("{CHAT}/append-batch")).text(b"\0\0\0\x01c\0\0\0\x01d");
     for (request, status) in [
         (head(CHAT), 200),
         (post(CHAT).text("a").header("Stream-Seq", "1"), 204),
@@ -32,7 +32,7 @@ fn a_writer_goes_on_with_its_earlier_revision_and_gets_it_back() {
     ] {
         send(request).expect(status).has(&[(INCARNATION, &old)]);
     }
-    assert_eq!(text(&server, CHAT), format!("card: {MASKED}, thanksabc"));
+    assert_eq!(text(&server, CHAT), format!("card: {MASKED}, thanksabcd"));
     send(redaction(CHAT, 0)).expect(200).has(&[(INCARNATION, &format!("{old}.2"))]);
 }
 
