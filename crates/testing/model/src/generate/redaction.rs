@@ -67,11 +67,22 @@ fn range(rng: &mut Rng<'_>, stream: &Stream) -> Value {
 
 /// A redaction of one of the streams that retain messages, if there is one.
 pub fn ask(rng: &mut Rng<'_>, model: &Model) -> Option<Ask> {
-    let streams: Vec<_> = readable_streams(model).collect();
-    let (key, stream) = (!streams.is_empty()).then(|| rng.pick(&streams))?;
+    let (key, stream) = pick_stream(rng, model)?;
     let mut ask = Ask::of_key(key);
     replace(rng, &mut ask, stream, model);
     Some(ask)
+}
+
+/// Publishes a snapshot at the tail of a stream, or discards the oldest message below a snapshot.
+pub fn publish_or_discard(rng: &mut Rng<'_>, model: &Model) -> Option<Ask> {
+    let (key, stream) = pick_stream(rng, model)?;
+    let ask = Ask { method: "PUT", ..Ask::of_key(key) };
+    if stream.snapshot.is_some() && rng.one_in(3) {
+        let end = stream.boundaries().into_iter().find(|end| *end > stream.retained)?;
+        return Some(Ask { resource: format!("retention/{}", offset(end)), ..ask });
+    }
+    let resource = format!("snapshot/{}", offset(stream.tail()));
+    Some(Ask { resource, body: stream.tail().to_string().into_bytes(), ..ask })
 }
 
 /// Appends a message with text. A missing stream is created with it, mostly as a fork.
@@ -90,13 +101,18 @@ pub fn write(rng: &mut Rng<'_>, model: &Model, scope: &Scope) -> Ask {
     ask
 }
 
-/// Reads all streams in each form. The reads that send only one page begin near `at`.
-pub fn every_read(model: &Model, scope: &Scope, at: u64) -> Vec<Ask> {
+/// Reads these streams in each form. The reads that send only one page begin near `at`.
+pub fn every_read(model: &Model, scope: &Scope, keys: &[Key], at: u64) -> Vec<Ask> {
     let (mut reads, mut starts) = (Vec::new(), Map::new());
-    for (key, stream) in readable_streams(model) {
+    for (key, stream) in readable_streams(model).filter(|(key, _)| keys.contains(key)) {
         let near = stream.boundaries().into_iter().rfind(|it| *it <= at && *it < stream.tail());
         let start = offset(near.unwrap_or(0).max(stream.retained));
-        for (parameters, accept) in READS {
+        let is_of_json = |(parameters, accept): &(&[(&str, &str)], &str)| {
+            *accept != "*/*" || parameters.contains(&("record_view", "envelope"))
+        };
+        for (parameters, accept) in
+            READS.into_iter().filter(|it| stream.is_json() || !is_of_json(it))
+        {
             let mut ask = Ask::of_key(key);
             ask.query.push(("offset", start.clone()));
             ask.query.extend(parameters.iter().map(|(name, value)| (*name, (*value).to_owned())));
@@ -112,6 +128,11 @@ pub fn every_read(model: &Model, scope: &Scope, at: u64) -> Vec<Ask> {
     reads.push(Ask { body, ..scope.on_bucket("POST", "read") });
     reads.extend((!scope.is_base).then(|| scope.on_bucket("GET", "streams")));
     reads
+}
+
+fn pick_stream<'a>(rng: &mut Rng<'_>, model: &'a Model) -> Option<(&'a Key, &'a Stream)> {
+    let streams: Vec<_> = readable_streams(model).collect();
+    (!streams.is_empty()).then(|| rng.pick(&streams))
 }
 
 fn readable_streams(model: &Model) -> impl Iterator<Item = (&Key, &Stream)> {
