@@ -35,6 +35,8 @@ pub struct Checkpoints {
     pending: Mutex<Option<PendingCheckpoint>>,
     /// The number of streams at the last checkpoint, or at the start.
     checkpointed_streams: AtomicU64,
+    /// The size of its images. Storage knows it too, but only behind the lock of maintenance.
+    checkpointed_bytes: AtomicU64,
     /// Until this node time, in milliseconds, there is no further attempt to free disk space.
     pressure_checked_until: AtomicU64,
     is_requested: AtomicBool,
@@ -63,6 +65,7 @@ impl Checkpoints {
         purges: Arc<Purges>,
     ) -> Self {
         let checkpointed_streams = shards.stream_count().into();
+        let checkpointed_bytes = log.store.checkpoint_bytes().into();
         let (pending, pressure_checked_until, is_requested) = Default::default();
         Self {
             shards,
@@ -72,6 +75,7 @@ impl Checkpoints {
             purges,
             pending,
             checkpointed_streams,
+            checkpointed_bytes,
             pressure_checked_until,
             is_requested,
         }
@@ -142,11 +146,13 @@ impl Checkpoints {
         bytes <= log_bytes && (bytes < replay_bytes_max || !is_replay_adaptive)
     }
 
-    /// About how many bytes a checkpoint of all shards would have.
+    /// About how many bytes a checkpoint of all shards would have. It does not wait for
+    /// maintenance, since the thread that accepts connections asks before a stop.
     pub(super) fn estimated_bytes(&self) -> u64 {
         let before = self.checkpointed_streams.load(Ordering::Relaxed);
         let streams = self.shards.stream_count();
-        let bytes_a_stream = self.log.store.checkpoint_bytes().div_ceil(before.max(1));
+        let bytes = self.checkpointed_bytes.load(Ordering::Relaxed);
+        let bytes_a_stream = bytes.div_ceil(before.max(1));
         let old = streams.min(before);
         old * bytes_a_stream.max(IMAGE_BYTES_A_STREAM) + (streams - old) * IMAGE_BYTES_A_STREAM
     }
@@ -263,6 +269,7 @@ impl Checkpoints {
             self.shards.get(no).checkpointed = lsn;
         }
         self.checkpointed_streams.store(self.shards.stream_count(), Ordering::Relaxed);
+        self.checkpointed_bytes.store(self.log.store.checkpoint_bytes(), Ordering::Relaxed);
         self.is_requested.store(false, Ordering::Release);
         self.reclaim()?;
         Ok(true)

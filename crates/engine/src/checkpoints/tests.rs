@@ -1,5 +1,7 @@
 //! When checkpoints are written.
 
+use std::cell::Cell;
+
 use headwater_core::command::Body;
 use headwater_core::content::ContentType;
 use headwater_core::ids::{BucketId, StreamName};
@@ -26,8 +28,7 @@ fn request(first: usize) -> MultiAppend {
     MultiAppend { bucket: BucketId::base(), appends, is_atomic: false, lease: None }
 }
 
-/// The bytes that checkpoints and the log write.
-fn written(is_replay_adaptive: bool) -> (u64, u64) {
+fn open(is_replay_adaptive: bool) -> Arc<Engine> {
     let (disk, clock) = (Arc::new(MemDisk::new()), Box::new(SystemClock::new()));
     let options = Options {
         log_file_bytes: 1 << 20,
@@ -37,7 +38,12 @@ fn written(is_replay_adaptive: bool) -> (u64, u64) {
         ..Options::default()
     };
     let dependencies = Dependencies { disk, clock, log_id: 1, directory_id: 2 };
-    let engine = Engine::open(dependencies, options).unwrap();
+    Engine::open(dependencies, options).unwrap()
+}
+
+/// The bytes that checkpoints and the log write.
+fn written(is_replay_adaptive: bool) -> (u64, u64) {
+    let engine = open(is_replay_adaptive);
     let (mut checkpoints, mut log) = (0, 0);
     for first in (0..10 * STREAMS).step_by(200) {
         engine.writer.submit_multi(&request(first)).unwrap();
@@ -57,4 +63,23 @@ fn checkpoints_of_many_streams_write_fewer_bytes_than_the_log_unless_the_limit_i
     assert!((log / 2..log).contains(&checkpoints), "{checkpoints} and {log}");
     let (checkpoints, log) = written(false);
     assert!(checkpoints > 3 * log, "{checkpoints} and {log}");
+}
+
+#[test]
+fn a_stop_can_ask_for_the_size_of_the_state_during_a_step_of_maintenance() {
+    let engine = open(true);
+    for first in (0..5 * STREAMS).step_by(200) {
+        engine.writer.submit_multi(&request(first)).unwrap();
+        engine.commit_frame().unwrap();
+    }
+    engine.checkpoints.begin().unwrap();
+    assert!(engine.checkpoints.finish().unwrap());
+    let has_asked = Cell::new(false);
+    // Storage calls this with the lock of maintenance.
+    let is_needed = |_, _, _| {
+        has_asked.set(true);
+        !engine.is_slow_to_recover()
+    };
+    assert_eq!(engine.store().reclaim(&is_needed).unwrap(), 0);
+    assert!(has_asked.get());
 }
