@@ -10,11 +10,10 @@ use bytes::Bytes;
 use crate::access::{Key, KeyId};
 use crate::content::ContentType;
 use crate::ids::{
-    BlobId, Boundary, BucketId, NodeTime, Offset, Record, Revision, ShardNo, StreamId, StreamName,
-    SubscriptionName, WallTime,
+    BlobId, Boundary, BucketId, Masks, NodeTime, Offset, Record, Revision, ShardNo, StreamId,
+    StreamName, SubscriptionName, WallTime,
 };
 use crate::limits::BucketLimits;
-use crate::masks::Masks;
 use crate::retention_rule::RetentionRule;
 use crate::values::{
     ClockStep, Definition, Life, Origin, Placement, ProducerStamp, Progress, Properties, Snapshot,

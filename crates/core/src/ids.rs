@@ -1,11 +1,13 @@
 //! Names and positions that all modules use: offsets, records, log positions, times, shards,
-//! streams and buckets.
+//! streams and buckets. The offsets that redactions have overwritten are [`Masks`].
 //!
 //! ```text
 //! offset    0 ······· retained ············· durable ········ tail
 //!           │discarded│ readable             │ not synced yet │
 //!           └─ retention moves this →        └─ end of what readers get
 //! ```
+
+mod masks;
 
 use std::fmt;
 use std::num::NonZeroU32;
@@ -15,6 +17,8 @@ use arcstr::{ArcStr, literal};
 use derive_more::Display;
 use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::xxh3_64;
+
+pub use self::masks::{FILLER, Masks};
 
 /// The number of shards. It is part of the on-disk format, so it is the same for all data
 /// directories.

@@ -20,7 +20,6 @@ pub mod json;
 mod keys;
 pub mod lifetime;
 pub mod limits;
-pub mod masks;
 mod messages;
 pub mod multi_append;
 pub mod needed;

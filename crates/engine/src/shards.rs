@@ -6,8 +6,9 @@ use std::sync::{Arc, OnceLock};
 
 use headwater_core::access::KeyId;
 use headwater_core::command::{Command, View};
-use headwater_core::ids::{BucketId, Lsn, Offset, ShardNo, StreamId, StreamName, SubscriptionName};
-use headwater_core::masks::Masks;
+use headwater_core::ids::{
+    BucketId, Lsn, Masks, Offset, ShardNo, StreamId, StreamName, SubscriptionName,
+};
 use headwater_core::needed;
 use headwater_core::refusal::Refusal;
 use headwater_core::state::{Now, State, Stream};

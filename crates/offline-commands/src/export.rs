@@ -6,9 +6,8 @@ use std::ops::Range;
 use std::path::Path;
 use std::sync::Arc;
 
-use headwater_core::ids::{BlobId, Offset, StreamId};
+use headwater_core::ids::{BlobId, Masks, Offset, StreamId};
 use headwater_core::lifetime::ExpiresAt;
-use headwater_core::masks::Masks;
 use headwater_core::state::{Life, Snapshot, Stream};
 use headwater_core::values::Properties;
 use headwater_format::blob::path as blob_path;

@@ -13,8 +13,7 @@ use std::collections::VecDeque;
 use std::ops::Range;
 use std::sync::Arc;
 
-use headwater_core::ids::{Offset, StreamId};
-use headwater_core::masks::Masks;
+use headwater_core::ids::{Masks, Offset, StreamId};
 use headwater_format::disk::Disk;
 use headwater_format::error::{Error, Kind, Result};
 use headwater_format::log_file::FileNo;

@@ -15,8 +15,7 @@ use std::collections::VecDeque;
 use std::ops::Range;
 use std::sync::Arc;
 
-use headwater_core::ids::{Lineage, Offset, StreamId};
-use headwater_core::masks::Masks;
+use headwater_core::ids::{Lineage, Masks, Offset, StreamId};
 use headwater_format::codec::CHUNK_BYTES;
 use headwater_format::error::{Error, Kind, Result};
 use headwater_format::group::Head;

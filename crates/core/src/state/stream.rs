@@ -9,10 +9,9 @@ use bytes::Bytes;
 use super::producers::{LAST_FORGOTTEN, ProducerState, Producers};
 use crate::content::{ContentType, Mode};
 use crate::ids::{
-    Boundary, Incarnation, Lineage, Lsn, NodeTime, Offset, Record, Revision, StreamId, StreamName,
-    WallTime,
+    Boundary, Incarnation, Lineage, Lsn, Masks, NodeTime, Offset, Record, Revision, StreamId,
+    StreamName, WallTime,
 };
-use crate::masks::Masks;
 use crate::values::{
     Deadline, Life, Now, Origin, ProducerStamp, Properties, PublishTimes, RuleState, Snapshot,
     Volatile,

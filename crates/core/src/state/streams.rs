@@ -11,8 +11,7 @@ use super::producers::REPLACED_FROM;
 use super::slab::{Slab, Slot};
 use super::{State, Stream};
 use crate::content::ContentType;
-use crate::ids::{Revision, StreamId, StreamName};
-use crate::masks::Masks;
+use crate::ids::{Masks, Revision, StreamId, StreamName};
 
 /// The maximum number of content types that the streams of a shard share. Clients can use any
 /// number of types, but only the frequent ones matter for memory.

@@ -11,9 +11,8 @@ use crate::content::ContentType;
 use crate::decision::{Evidence, Undecided};
 use crate::entry::{Effects, Entry};
 use crate::ids::{
-    Boundary, Lineage, NodeTime, Offset, Record, Revision, StreamId, StreamName, WallTime,
+    Boundary, Lineage, Masks, NodeTime, Offset, Record, Revision, StreamId, StreamName, WallTime,
 };
-use crate::masks::Masks;
 use crate::refusal::Refusal;
 use crate::state::{Life, Now, Origin, Snapshot, State, Stream, View};
 use crate::values::FORK_DEPTH_MAX;

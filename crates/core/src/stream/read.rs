@@ -9,11 +9,10 @@ use serde::{Deserialize, Serialize};
 
 use crate::content::{ContentType, Mode};
 use crate::ids::{
-    Boundary, Incarnation, Lineage, Lsn, NodeTime, Offset, Record, Revision, StreamId, StreamName,
-    WallTime,
+    Boundary, Incarnation, Lineage, Lsn, Masks, NodeTime, Offset, Record, Revision, StreamId,
+    StreamName, WallTime,
 };
 use crate::invalid::{Invalid, code};
-use crate::masks::Masks;
 use crate::position::{OffsetToken, ReadStart, ReadTag};
 use crate::refusal::Refusal;
 use crate::retention_rule::RetentionRule;

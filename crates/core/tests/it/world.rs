@@ -13,9 +13,8 @@ use headwater_core::command::{
 };
 use headwater_core::entry::{Effects, Entry};
 use headwater_core::ids::{
-    BlobId, Lsn, NodeTime, Offset, Record, ShardNo, StreamId, StreamName, WallTime,
+    BlobId, Lsn, Masks, NodeTime, Offset, Record, ShardNo, StreamId, StreamName, WallTime,
 };
-use headwater_core::masks::Masks;
 use headwater_core::multi_append::{self, MultiAppend, MultiDecision};
 use headwater_core::refusal::Refusal;
 use headwater_core::state::{Listings, Names, Now, Origin, State, Stream};

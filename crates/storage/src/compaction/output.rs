@@ -4,8 +4,7 @@
 use std::collections::VecDeque;
 use std::ops::Range;
 
-use headwater_core::ids::{Offset, StreamId};
-use headwater_core::masks::Masks;
+use headwater_core::ids::{Masks, Offset, StreamId};
 use headwater_format::footer::StreamPart;
 use smallvec::SmallVec;
 

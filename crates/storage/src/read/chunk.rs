@@ -3,8 +3,7 @@
 use std::ops::Deref;
 
 use bytes::{Bytes, BytesMut};
-use headwater_core::ids::{Offset, Record};
-use headwater_core::masks::Masks;
+use headwater_core::ids::{Masks, Offset, Record};
 use headwater_format::codec::{CHUNK_BYTES, chunk_crcs};
 use headwater_format::error::Result;
 use headwater_format::group::Head;

@@ -10,8 +10,7 @@
 
 use std::sync::atomic::Ordering;
 
-use headwater_core::ids::{Offset, StreamId};
-use headwater_core::masks::Masks;
+use headwater_core::ids::{Masks, Offset, StreamId};
 use headwater_format::error::Result;
 use headwater_format::footer::StreamPart;
 use headwater_format::log_file::FileNo;

@@ -1,7 +1,6 @@
 //! Readers overwrite redacted ranges, wherever the bytes come from, and change nothing else.
 
-use headwater_core::ids::Offset;
-use headwater_core::masks::Masks;
+use headwater_core::ids::{Masks, Offset};
 use headwater_format::codec::CHUNK_BYTES;
 use headwater_storage::{MemDisk, NeededData, Options};
 

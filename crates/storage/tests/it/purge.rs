@@ -2,8 +2,7 @@
 
 use std::ops::Range;
 
-use headwater_core::ids::{BlobId, NodeTime, Offset, StreamId};
-use headwater_core::masks::Masks;
+use headwater_core::ids::{BlobId, Masks, NodeTime, Offset, StreamId};
 use headwater_storage::{
     Deletions, Kind, LogFileEnd, MemDisk, NeededData, Options, RewriteProgress, StoredPurge, Use,
 };

@@ -3,9 +3,8 @@
 use std::ops::Range;
 
 use headwater_core::content::ContentType;
-use headwater_core::ids::Offset;
+use headwater_core::ids::{Masks, Offset};
 use headwater_core::json;
-use headwater_core::masks::Masks;
 use headwater_core::stream::redact::check_ranges;
 use headwater_model::ranges::{edges, is_redactable};
 use serde::de::IgnoredAny;

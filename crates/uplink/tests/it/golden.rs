@@ -12,14 +12,13 @@ use headwater_core::access::{Key, KeyHash, KeyId, Scopes};
 use headwater_core::command::{AppendReceipt, Body, CreateReceipt, Receipt};
 use headwater_core::content::ContentType;
 use headwater_core::ids::{
-    BlobId, Boundary, BucketId, Lsn, NodeTime, Offset, Record, StreamId, StreamName,
+    BlobId, Boundary, BucketId, Lsn, Masks, NodeTime, Offset, Record, StreamId, StreamName,
 };
 use headwater_core::ids::{Incarnation, Revision, SubscriptionName, WallTime};
 use headwater_core::invalid::{Invalid, code};
 use headwater_core::json::Messages;
 use headwater_core::lifetime::{ExpiresAt, Lifetime, Ttl};
 use headwater_core::limits::Rate;
-use headwater_core::masks::Masks;
 use headwater_core::multi_append::{MultiAppend, NewStream, StreamAppend};
 use headwater_core::position::ReadTag;
 use headwater_core::refusal::Refusal;

@@ -2,8 +2,7 @@
 
 use super::{put_id, take_id};
 use crate::codec::{Damaged, Decoder, Encoder};
-use crate::ids::{Offset, Revision, StreamId};
-use crate::masks::Masks;
+use crate::ids::{Masks, Offset, Revision, StreamId};
 
 /// Writes each range as the gap before it and its length, since both are small numbers.
 pub(crate) fn put_masks(e: &mut Encoder, id: StreamId, revision: Revision, masks: &Masks) {

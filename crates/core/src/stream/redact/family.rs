@@ -5,8 +5,7 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 
 use crate::decision::Undecided;
-use crate::ids::{Offset, StreamId};
-use crate::masks::Masks;
+use crate::ids::{Masks, Offset, StreamId};
 use crate::refusal::RedactionRefusal;
 use crate::state::{Stream, View};
 

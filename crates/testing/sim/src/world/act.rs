@@ -2,8 +2,7 @@
 
 use headwater_core::command::{Command, Target};
 use headwater_core::content::ContentType;
-use headwater_core::ids::{BlobId, Lsn, Offset, StreamName};
-use headwater_core::masks::Masks;
+use headwater_core::ids::{BlobId, Lsn, Masks, Offset, StreamName};
 use headwater_core::refusal::Refusal;
 use headwater_core::state::Now;
 use headwater_core::stream::append::Append;

@@ -2,8 +2,7 @@
 
 use std::task::{Context, Waker};
 
-use headwater_core::ids::{Offset, StreamName};
-use headwater_core::masks::Masks;
+use headwater_core::ids::{Masks, Offset, StreamName};
 use headwater_core::stream::read::StreamMetadata;
 use headwater_storage::Kind;
 

@@ -4,7 +4,7 @@
 use std::ops::Range;
 use std::sync::Arc;
 
-use crate::ids::Offset;
+use super::Offset;
 
 /// The byte that replaces each redacted one.
 pub const FILLER: u8 = b'x';
