@@ -32,6 +32,9 @@ impl Subject {
 pub(crate) const REPLACED: &str = "the stream was deleted and created again, or restored from a \
     backup; saved offsets do not apply to it, so check it with `headwater head` and start again";
 
+const REDACTED: &str = "the stream was redacted; offsets still apply with its new incarnation, \
+    which `headwater head` shows, but copies of its messages may have the redacted text";
+
 /// For a redirect, and for a response that is not the server's.
 pub(crate) const WRONG_URL: &str = "set --url or STREAM_URL to an address that leads to the server \
     without a redirect or a sign-in page";
@@ -45,6 +48,7 @@ pub(crate) fn for_refusal(
     let code = problem.code.as_deref().unwrap_or_default();
     for_bucket_limit(problem, subject)
         .or_else(|| problem.is_gap.then(|| for_gap(subject.stream.as_deref().unwrap_or("STREAM"))))
+        .or_else(|| problem.is_redacted.then(|| REDACTED.to_owned()))
         .or_else(|| next_command(code, subject))
         .or_else(|| advice(code).map(str::to_owned))
         .or_else(|| for_status(status).map(str::to_owned))

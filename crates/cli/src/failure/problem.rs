@@ -13,6 +13,8 @@ pub(crate) struct Problem {
     pub(crate) limit_name: Option<String>,
     /// The stream that the error is about, if the request has several.
     pub(crate) stream: Option<String>,
+    /// Whether a redaction, and no other stream, has replaced the incarnation of the request.
+    pub(crate) is_redacted: bool,
     /// From the headers of a 410: where the stream begins now.
     pub(crate) retained_offset: Option<String>,
     /// From the headers of a 410: whether no snapshot covers the discarded messages.
@@ -33,7 +35,8 @@ impl Problem {
         let limit_name = text(member!(ErrorDetails.limit_name));
         let limit = document[member!(ErrorDetails.limit)].as_u64();
         let stream = text(member!(Problem.stream));
-        Self { code, title, detail, limit, limit_name, stream, ..Self::default() }
+        let is_redacted = document[member!(ErrorDetails.redacted)] == true;
+        Self { code, title, detail, limit, limit_name, stream, is_redacted, ..Self::default() }
     }
 
     /// Uses a short plain-text body as the detail.

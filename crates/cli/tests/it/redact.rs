@@ -128,6 +128,22 @@ fn other_streams_are_joined_whole_even_inside_a_character() {
 }
 
 #[test]
+fn json_inside_a_string_or_a_text_stream_loses_the_escaped_text() {
+    let setup = Setup::new();
+    fs::write(&setup.file, r#"a"b\cé"#).expect("a file");
+    setup.server.create_json("demo/s-tool", r#"["{\"key\":\"a\\","\"b\\\\cé\"}"]"#);
+    setup.ok(r#"create demo/s-lines --content-type text/plain --data {"key":"a\"b\\c\u00e9"}"#);
+    let before = setup.server.json(&["head", "demo/s-tool"]);
+    setup.redact("demo --prefix s-").ok();
+    assert_eq!(setup.read("demo/s-tool"), r#""{\"key\":\"xxx","xxxxxxxxxx\"}""#);
+    assert_eq!(setup.read("demo/s-lines"), r#"{"key":"xxxxxxxxxxxxx"}"#);
+
+    let earlier = before["incarnation"].as_str().expect("an incarnation");
+    let refused = setup.server.run(&["read", "demo/s-tool", "--incarnation", earlier]);
+    assert!(refused.fails_with(4).contains("the stream was redacted; offsets still apply"));
+}
+
+#[test]
 fn prefixes_select_the_streams() {
     let setup = Setup::new();
     for name in ["answer-7.a", "answer-7.b", "answer-8.a", "chat-7"] {
@@ -257,27 +273,27 @@ fn a_snapshot_that_may_have_the_text_and_cannot_be_rebuilt_names_the_recipe() {
 #[test]
 fn what_cannot_be_redacted_is_a_failure_and_does_not_keep_the_text_elsewhere() {
     let setup = Setup::new();
-    fs::write(&setup.file, "41114").expect("a file");
+    fs::write(&setup.file, "411141").expect("a file");
     setup.ok("create demo/s-binary --content-type application/octet-stream");
-    setup.server.run_with(&["append", "demo/s-binary"], b"\xff41114").ok();
+    setup.server.run_with(&["append", "demo/s-binary"], b"\xff411141").ok();
     setup
         .server
-        .create_json("demo/s-many", &format!("[{}]", vec![r#""41114.""#; 10_001].join(",")));
-    setup.server.create_json("demo/s-number", r#"["41114",{"card":41114}]"#);
-    setup.server.create_json("demo/s-plain", r#""41114""#);
-    setup.ok(r#"attrs set demo/s-plain {"card":41114}"#);
+        .create_json("demo/s-many", &format!("[{}]", vec![r#""411141.""#; 10_001].join(",")));
+    setup.server.create_json("demo/s-number", r#"["411141",{"card":411141}]"#);
+    setup.server.create_json("demo/s-plain", r#""411141""#);
+    setup.ok(r#"attrs set demo/s-plain {"card":411141}"#);
     let said = setup.redact("demo --prefix s-").fails_with(1);
     for part in [
         "the text is still in 4 streams",
         "demo/s-binary: only text can be redacted",
         "demo/s-many: it is in more than 10000 ranges",
-        "demo/s-number: at offset 16, it is not inside one JSON string",
+        "demo/s-number: at offset 17, it is not inside one JSON string",
         "demo/s-plain: in the attributes",
     ] {
-        assert!(said.contains(part) && !said.contains("41114"), "{part}: {said}");
+        assert!(said.contains(part) && !said.contains("411141"), "{part}: {said}");
     }
-    assert_eq!(setup.read("demo/s-number"), r#""xxxxx",{"card":41114}"#);
-    assert_eq!(setup.read("demo/s-plain"), r#""xxxxx""#);
+    assert_eq!(setup.read("demo/s-number"), r#""xxxxxx",{"card":411141}"#);
+    assert_eq!(setup.read("demo/s-plain"), r#""xxxxxx""#);
     assert!(!setup.read("demo/s-many").contains('x'));
 }
 

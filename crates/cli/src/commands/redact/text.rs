@@ -1,12 +1,18 @@
 //! Reads the text to redact, and keeps it out of all messages.
 
+use std::collections::BTreeSet;
 use std::fs::File;
 use std::io::{self, Read as _};
 use std::path::Path;
 
+use serde_json::Value;
+
 use super::search::Pattern;
 use crate::failure::{Exit, Failure};
+use crate::json;
 
+/// A shorter text, such as a PIN, occurs by chance in ids, and a redaction would destroy them.
+const TEXT_BYTES_MIN: usize = 6;
 /// Maximum text, in UTF-8. A private key in PEM has a few KiB.
 const TEXT_BYTES_MAX: usize = 16 << 10;
 /// The longest text in UTF-16, and room for line breaks around it.
@@ -14,8 +20,7 @@ const FILE_BYTES_MAX: usize = 4 * TEXT_BYTES_MAX;
 
 /// The text to redact. It has no `Debug` or `Display`, so that nothing prints it.
 pub(super) struct Text {
-    /// An editor may have changed the line breaks, so a text of several lines has a pattern for LF
-    /// and one for CRLF.
+    /// One for each of its [`spellings`].
     patterns: Vec<Pattern>,
 }
 
@@ -50,13 +55,16 @@ impl Text {
             "the file has no text"
         } else if text.starts_with(is_invisible) || text.ends_with(is_invisible) {
             "the text begins or ends with white space, so copies without that would stay; remove it"
+        } else if text.len() < TEXT_BYTES_MIN {
+            return Err(format!(
+                "the text has fewer than {TEXT_BYTES_MIN} characters, so it can be part of an id \
+                 by chance; add the words before or after it"
+            ));
         } else if text.bytes().all(|byte| byte == b'x') {
             "the text has only the letter x, which a redaction writes in its place"
         } else {
-            let with_lf = text.replace("\r\n", "\n");
-            let mut spellings = vec![with_lf.replace('\n', "\r\n"), text.to_owned(), with_lf];
-            spellings.dedup();
-            return Ok(Self { patterns: spellings.iter().map(|it| Pattern::new(it)).collect() });
+            let patterns = spellings(text).iter().map(|it| Pattern::new(it)).collect();
+            return Ok(Self { patterns });
         };
         Err(why.to_owned())
     }
@@ -82,10 +90,9 @@ impl Text {
     }
 
     pub(super) fn hint_without_match(&self) -> &'static str {
-        let has = |it: char| self.patterns.iter().any(|pattern| pattern.text().contains(it));
-        if has('\n') {
+        if self.patterns.iter().any(|pattern| pattern.text().contains('\n')) {
             "the lines of the file are one text; to redact several texts, run the command for each"
-        } else if has('\\') {
+        } else if self.patterns.iter().all(|pattern| pattern.text().contains('\\')) {
             "JSON strings are searched after decoding, so write the text without their escapes"
         } else {
             "the search is exact, also in upper and lower case, and misses encoded copies"
@@ -93,11 +100,25 @@ impl Text {
     }
 }
 
+/// The forms in which a stream can have `text`. An editor may have changed its line breaks. JSON
+/// inside a string or a text stream, such as the arguments of a model's tool call, has it escaped.
+fn spellings(text: &str) -> BTreeSet<String> {
+    let with_lf = text.replace("\r\n", "\n");
+    let mut spellings = BTreeSet::new();
+    for plain in [with_lf.replace('\n', "\r\n"), with_lf, text.to_owned()] {
+        let quoted = Value::from(plain.as_str()).to_string();
+        let in_ascii = json::for_header(&quoted);
+        spellings.extend([quoted, in_ascii].map(|it| it[1..it.len() - 1].to_owned()));
+        spellings.insert(plain);
+    }
+    spellings
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    fn spellings(file: &[u8]) -> Result<Vec<String>, String> {
+    fn searched(file: &[u8]) -> Result<Vec<String>, String> {
         let text = Text::decode(file)?;
         Ok(text.patterns.iter().map(|pattern| pattern.text().to_owned()).collect())
     }
@@ -110,17 +131,25 @@ mod tests {
             let (little, big): (Vec<u8>, Vec<u8>) =
                 (utf16(u16::to_le_bytes), utf16(u16::to_be_bytes));
             for file in [saved.as_bytes(), marked.as_bytes(), &little, &big] {
-                assert_eq!(spellings(file).unwrap(), ["pä ß"], "{file:?}");
+                assert_eq!(searched(file).unwrap(), [r"p\u00e4 \u00df", "pä ß"], "{file:?}");
             }
         }
     }
 
     #[test]
     fn several_lines_are_searched_with_both_kinds_of_line_break() {
-        for file in ["a\nb\n", "a\r\nb\r\n"] {
-            assert_eq!(spellings(file.as_bytes()).unwrap(), ["a\r\nb", "a\nb"]);
+        for file in ["abc\nde\n", "abc\r\nde\r\n"] {
+            let expected = ["abc\nde", "abc\r\nde", r"abc\nde", r"abc\r\nde"];
+            assert_eq!(searched(file.as_bytes()).unwrap(), expected);
         }
-        assert_eq!(spellings(b"a\r\nb\nc").unwrap(), ["a\r\nb\r\nc", "a\r\nb\nc", "a\nb\nc"]);
+        assert!(searched(b"ab\r\ncd\nef").unwrap().contains(&"ab\r\ncd\nef".to_owned()));
+    }
+
+    #[test]
+    fn a_text_is_also_searched_with_the_escapes_of_json() {
+        let expected = [r#"ab"cdé"#, r#"ab\"cd\u00e9"#, r#"ab\"cdé"#];
+        assert_eq!(searched(r#"ab"cdé"#.as_bytes()).unwrap(), expected);
+        assert_eq!(searched(b"simple").unwrap(), ["simple"]);
     }
 
     #[test]
@@ -133,11 +162,12 @@ mod tests {
             (b"k\0e\0y\0", "UTF-16 without"),
             (b"M\xfcller", "not UTF-8"),
             (b"\xff\xfek\0e", "not UTF-16LE"),
-            (b"xxx", "only the letter x"),
+            (b"xxxxxx", "only the letter x"),
+            (b"12345\n", "fewer than 6 characters"),
             (&b"k".repeat(TEXT_BYTES_MAX + 1)[..], "longer than 16 KiB"),
         ] {
-            assert!(spellings(file).unwrap_err().contains(cause), "{cause}");
+            assert!(searched(file).unwrap_err().contains(cause), "{cause}");
         }
-        assert!(spellings(&b"k".repeat(TEXT_BYTES_MAX)).is_ok());
+        assert!(searched(&b"k".repeat(TEXT_BYTES_MAX)).is_ok());
     }
 }
