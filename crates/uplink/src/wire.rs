@@ -86,7 +86,6 @@ pub enum ToStandby {
 
 /// What a standby asks for. Each variant names its [`Answer`].
 #[derive(Debug, Clone, Serialize, Deserialize)]
-#[expect(clippy::large_enum_variant, reason = "most are appends, which need no box")]
 pub enum Call {
     /// Only checks the version of the keys: `Done`.
     Confirm,

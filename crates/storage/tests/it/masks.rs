@@ -61,7 +61,7 @@ fn masks_at_the_edges_of_chunks_and_blocks_apply_to_caches_log_files_and_segment
         save(&store);
         store.begin_rewrite();
         while store.compact(&|_, start, _| NeededData::starting_at(Some(start), true)).unwrap() {}
-        assert!(disk.contents().iter().any(|(path, _)| path.ends_with(".seg")));
+        assert!(disk.contents().iter().any(|(path, _)| path.contains(".seg")));
         check(&store, &model, &masks);
     }
 }

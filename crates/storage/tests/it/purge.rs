@@ -122,7 +122,7 @@ fn a_purge_overwrites_exactly_the_masked_bytes_and_rewrites_no_clean_segment() {
     let (mut rng, mut world) = (Rng::new(1), World::new());
     let options = Options { segment_bytes: 2_000, long_run_bytes: 100, ..small() };
     let segments = |world: &World| {
-        let files = world.disk.contents().into_iter().filter(|(path, _)| path.ends_with(".seg"));
+        let files = world.disk.contents().into_iter().filter(|(path, _)| path.contains(".seg"));
         files.map(|(path, _)| path).collect::<Vec<_>>()
     };
     for round in 0..4 {

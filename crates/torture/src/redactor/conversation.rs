@@ -65,7 +65,7 @@ impl Conversation {
 
     pub(super) fn note_set_up(&mut self, response: &Response) {
         if self.set_up == 0 {
-            self.incarnation = response.header("stream-incarnation").unwrap_or_default().to_owned();
+            self.incarnation = response.header("stream-incarnation").unwrap_or_default().into();
         }
         self.set_up += 1;
     }

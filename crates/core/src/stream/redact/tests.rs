@@ -43,7 +43,7 @@ impl Shards {
             shards.run(&Command::CreateBucket(BucketId::parse(bucket).unwrap(), None)).unwrap();
         }
         shards.run(&Command::Create(Box::new(Create::new(name("from/a"))))).unwrap();
-        let body = Body::Message(Bytes::from_static(&[b'a'; 30_000]));
+        let body = Body::Message(Bytes::from(vec![b'a'; 30_000]));
         let append =
             Command::Append(Append::new(name("from/a"), Some(ContentType::default()), body));
         for _ in 0..2 {

@@ -29,6 +29,7 @@ pub(super) struct Link {
 }
 
 #[derive(Default)]
+#[expect(clippy::struct_field_names, reason = "each is the time of an event")]
 pub(super) struct OfEpoch {
     pub(super) claimed_at: Ms,
     /// The last message of a standby.
