@@ -65,8 +65,8 @@ class Repairs(Terminal):
         query = f"offset={head['next_offset']}&incarnation={head['incarnation']}"
         return self.ask(f"curl -i '{URL}?{query}'")[0]
 
-    def has_secret(self, secret=CARD.encode()):
-        return any(secret in content for _, content in files(self.work))
+    def has_secret(self, secret=CARD):
+        return any(secret.encode() in content for _, content in files(self.work))
 
     def test_the_recipes_work_in_their_order(self):
         self.follow(APPEND_BAD)
@@ -94,7 +94,7 @@ class Repairs(Terminal):
         self.follow(NOTE_SECRET)
         self.assert_prints_its_comment(OMIT_SECRET)
         self.follow(PURGE)
-        self.assertFalse(self.has_secret(b"swordfish"))
+        self.assertFalse(self.has_secret("swordfish"))
 
         events = self.type("headwater read demo/account")
         self.assertTrue(self.has_secret())
@@ -113,12 +113,12 @@ class Repairs(Terminal):
 
     def test_a_running_handle_does_not_publish_the_secret_again(self):
         self.follow(NOTE_SECRET, START[2:])
-        self.assertTrue(self.has_secret(b"swordfish"))
+        self.assertTrue(self.has_secret("swordfish"))
         (self.work / "repair.mjs").write_text(OMIT_SECRET)
         (self.work / "forgotten.mjs").write_text(FORGOTTEN_PROGRAM)
         self.assertIn("OFFSET_TRIMMED", self.type("node forgotten.mjs"))
         self.assertIn('["My password is removed"]', self.follow(PURGE))
-        self.assertFalse(self.has_secret(b"swordfish"))
+        self.assertFalse(self.has_secret("swordfish"))
 
     def test_the_clean_copy_is_on_the_server_before_the_stream_is_deleted(self):
         events = self.type("headwater read demo/account")

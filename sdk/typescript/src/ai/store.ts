@@ -280,7 +280,12 @@ export class ChatStore {
    * Returns nothing if the chat has a newer record. The answer of a refused turn is deleted, because
    * it could keep the bucket full. After other failures, the chat may have the turn.
    */
-  async #addTurn(id: string, log: ChatLog, turn: Turn, request: string) {
+  async #addTurn(
+    id: string,
+    log: ChatLog,
+    turn: Turn,
+    request: string,
+  ): Promise<AnswerAddress | undefined> {
     const answerId = randomId()
     const answer = this.#answer(id, answerId)
     try {
