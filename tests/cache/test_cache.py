@@ -49,7 +49,7 @@ class Nginx:
         self.process.terminate()
         self.process.wait(20)
 
-    connect, ask = Server.connect, Server.ask
+    host, connect, ask = Server.host, Server.connect, Server.ask
 
 
 @unittest.skipIf(missing("nginx"), "nginx is not installed")

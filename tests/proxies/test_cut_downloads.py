@@ -28,7 +28,7 @@ class Caddy:
         self.process.kill()
         self.process.wait()
 
-    connect = Server.connect
+    host, connect = Server.host, Server.connect
 
 
 @unittest.skipIf(missing("caddy"), "Caddy is not installed")
