@@ -73,21 +73,20 @@ impl Model {
             let key = key_in(ask, &element["stream"]);
             let mut single = single_append(&key, element, &mut payloads);
             single.is_of_editor = ask.is_of_editor;
-            let may_create = element["create"] == true && element["incarnation"].is_null();
-            match after.check_permissions(&single, may_create || element["attrs"].is_object()) {
+            let needs_create = may_create(element) || element["attrs"].is_object();
+            match after.check_permissions(&single, needs_create) {
                 Err(refusal) if is_atomic => return Err(refusal),
                 permitted => appends.push((element, key, single, permitted)),
             }
         }
         for (element, key, single, permitted) in appends {
             let writes = after.streams.get(&key).map(|stream| stream.writes);
-            let creates = element["create"] == true;
             let is_outdated = after.names_earlier_revision(&single, &key);
             let answer = permitted.and_then(|()| {
                 if is_outdated && element["attrs"].is_object() && after.would_store(&single, &key) {
                     return Err(replaced());
                 }
-                after.append_or_create(&single, &key, creates)
+                after.append_or_create(&single, &key, may_create(element))
             });
             let expect = match answer {
                 Err(refusal) if is_atomic => return Err(refusal),
@@ -290,4 +289,9 @@ fn result(expect: &Expect) -> Value {
         }
     }
     result
+}
+
+/// An append that names an incarnation creates nothing.
+fn may_create(element: &Value) -> bool {
+    element["create"] == true && element["incarnation"].is_null()
 }
