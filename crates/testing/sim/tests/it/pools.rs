@@ -23,7 +23,7 @@ fn leases_keep_their_guarantees_through_crashes_and_a_full_disk() {
 fn leases_keep_their_guarantees_through_failovers_and_splits() {
     let config = split::Config { has_pool: true, ..split::Config::default() };
     let mut missing = BTreeSet::from(SPLIT_EVENTS);
-    for seed in 0..if is_quick() { 1 } else { 3 } {
+    for seed in 0..if is_quick() { 1 } else { 6 } {
         let report = split::run(seed, config);
         let command = format!("headwater-sim split replay --pool --seed {seed} --trace");
         assert_eq!(report.violation, None, "{command}");
