@@ -40,16 +40,7 @@ pub(crate) fn newest_from(client: &Client, first: u64) -> Result<Option<Version>
 /// Also `Corrupt` if the store has lost all versions, or all of its last owner, but has other
 /// objects of them.
 pub(crate) fn newest(client: &Client) -> Result<Option<Version>> {
-    newest_with_hint(client, None)
-}
-
-/// Like [`newest`]. `hint` is the newest version that GETs have just found. If the store still has
-/// it, the search from version 0 is left out. The listings are not, since they find lost versions.
-pub(crate) fn newest_with_hint(client: &Client, hint: Option<&Version>) -> Result<Option<Version>> {
-    let newest = match hint {
-        Some(hint) if is_stored(client, hint)? => last_listed(client, Some(hint.clone()))?,
-        _ => newest_remaining(client)?,
-    };
+    let newest = newest_remaining(client)?;
     // The source of a split writes a body and a heartbeat before their version.
     if newest.as_ref().is_some_and(|it| it.awaited_source().is_some()) {
         return Ok(newest);
@@ -70,6 +61,27 @@ pub(crate) fn newest_with_hint(client: &Client, hint: Option<&Version>) -> Resul
         None => "the store has data, but no manifest".to_owned(),
     };
     Err(Error::corrupt(Version::PREFIX, 0, detail))
+}
+
+/// Like [`newest`]. `hint` is the newest version that GETs have just found. If it is still the
+/// newest, the search from version 0 is left out.
+pub(crate) fn newest_with_hint(client: &Client, hint: Option<&Version>) -> Result<Option<Version>> {
+    match hint {
+        Some(hint) if is_newest(client, hint)? => Ok(Some(hint.clone())),
+        _ => newest(client),
+    }
+}
+
+/// Whether the store still has `version`, and lists no later version or owner. Writers wait for
+/// these requests, so they run side by side.
+fn is_newest(client: &Client, version: &Version) -> Result<bool> {
+    let checks: [&(dyn Fn() -> Result<bool> + Sync); 3] = [
+        &|| is_stored(client, version),
+        &|| Ok(later_version(client, Some(version))?.is_none()),
+        &|| Ok(later_epoch(client, version.epoch)?.is_none()),
+    ];
+    let passed = parallel::map(&checks, client.settings().concurrency, |check| check())?;
+    Ok(!passed.contains(&false))
 }
 
 impl Client {
@@ -106,11 +118,7 @@ pub(crate) fn later_epoch(client: &Client, epoch: u64) -> Result<Option<u64>> {
 /// Listings may be late, so they only guard against versions that somebody has deleted. An old
 /// version must not be taken for the newest one then.
 pub(crate) fn newest_remaining(client: &Client) -> Result<Option<Version>> {
-    last_listed(client, newest_from(client, 0)?)
-}
-
-/// The last version that listings show after `newest`, or else that one.
-fn last_listed(client: &Client, mut newest: Option<Version>) -> Result<Option<Version>> {
+    let mut newest = newest_from(client, 0)?;
     while let Some(later) = later_version(client, newest.as_ref())? {
         newest = Some(later);
     }
