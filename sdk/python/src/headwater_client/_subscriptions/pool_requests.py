@@ -21,6 +21,11 @@ LEASE_ENDED = ("FENCED", "SUBSCRIPTION_NOT_FOUND")
 # The server's limit, less what a claim with the longest name of a worker takes.
 MAX_BODY_BYTES = 254 << 10
 BYTES_PER_WAKE = MAX_BODY_BYTES // MAX_REQUEST_WAKES
+# After so quick a response, a request takes only half of the slots, and the worker runs the other
+# half meanwhile. With slower commits, as on an object store, that half would wait for a second one.
+QUICK_RESPONSE_SECONDS = 0.02
+# Smaller halves are not worth a further request.
+MIN_HALF_WAKES = 32
 
 Result = dict[str, Any] | BaseException
 
@@ -108,12 +113,15 @@ class _Ticket(NamedTuple):
 class SharedRequests:
     """The requests of one route. As with appends, only one behind several open ones waits."""
 
-    def __init__(self, session: Session, path: str, refill: Refill) -> None:
+    def __init__(self, session: Session, path: str, refill: Refill, slots: int) -> None:
         self.requests: set[asyncio.Task[None]] = set()
         self._session = session
         self._scheduler = session.scheduler
         self._path = path
         self._refill = refill
+        half = max((slots + 1) // 2, MIN_HALF_WAKES)
+        self._half_bytes = min(half * BYTES_PER_WAKE, MAX_BODY_BYTES)
+        self._is_quick = False
         self._context = session.runtime.background_context()
         self._waiting: deque[_Ticket] = deque()
         self._sent_at = 0.0
@@ -150,7 +158,7 @@ class SharedRequests:
     def _flush(self) -> None:
         self._timer = None
         tickets: list[_Ticket] = []
-        room = MAX_BODY_BYTES
+        room = self._half_bytes if self._is_quick else MAX_BODY_BYTES
         while self._waiting and (size := self._waiting[0].element.max_bytes()) <= room:
             if not (ticket := self._waiting.popleft()).result.done():
                 room -= size
@@ -175,6 +183,7 @@ class SharedRequests:
         elements = [ticket.element for ticket in tickets]
         ending = [ticket.result for ticket in tickets if ticket.element.frees_slot()]
         claim = self._refill.claim_for(len(ending))
+        began = self._scheduler.loop.time()
         try:
             results, answer = await send_wakes(self._session, self._path, elements, claim)
         except HeadwaterError as error:
@@ -183,6 +192,7 @@ class SharedRequests:
                 await self._send(tickets[: len(tickets) // 2])
                 return await self._send(tickets[len(tickets) // 2 :])
             results, answer = [error] * len(tickets), {}
+        self._is_quick = self._scheduler.loop.time() - began < QUICK_RESPONSE_SECONDS
         # A server of an older version ignores the claim, and sends no wakes.
         if wakes := answer.get("wakes"):
             slots = len([result for result in ending if not result.done()])

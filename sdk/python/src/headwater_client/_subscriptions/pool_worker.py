@@ -34,8 +34,8 @@ class PoolWorker:
         # The slots in use. They are fewer than the concurrency after leases have run out.
         self._slots = processing.concurrency
         self._heartbeats = Heartbeats[Turn](session, self._send_heartbeat)
-        acks = SharedRequests(session, f"{path}/ack", self)
-        releases = SharedRequests(session, f"{path}/release", self)
+        acks = SharedRequests(session, f"{path}/ack", self, self._slots)
+        releases = SharedRequests(session, f"{path}/release", self, self._slots)
         pauses = self._heartbeats.pauses
         self._pool = Pool(
             session, bucket, processing, pauses, acks, releases, self._free_slot, self._fail
