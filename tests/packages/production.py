@@ -13,6 +13,12 @@ from tests.stores import stores
 #: A block of commands, or a command in a sentence.
 COMMANDS = re.compile(r"^ *```sh\n(.*?)^ *```$|`((?:headwater|systemctl) [^`]+)`", re.M | re.S)
 SAVED_KEY = "$(grep -o 'hw_.*' /root/first-key)"
+#: Leaves the secret that the runbook redacts, in a stream and in a chat.
+LEAK_A_SECRET = """
+printf hunter2 > /root/secret
+headwater create demo/leak --content-type text/plain --data 'it is hunter2'
+headwater create demo/chat-ID --content-type application/json --data '{"text":"hunter2"}'
+"""
 
 
 def script_of(page):
@@ -52,6 +58,10 @@ def runbook(store: stores.Store):
     script = script.replace("streams.example.com", "localhost")
     script = script.replace("s3://acme-streams", store.url)
     script = script.replace("agents --stream NAME", "agents --stream inbox.a --yes")
+    script = script.replace(
+        "headwater redact demo/STREAM", f"{LEAK_A_SECRET}headwater redact demo/leak"
+    )
+    script = script.replace("--text-file FILE", "--text-file /root/secret --yes")
     for name, value in store.env.items():
         script = script.replace(f"{name}=…", f"{name}={value}")
     for content in ("later", '"n":1'):
