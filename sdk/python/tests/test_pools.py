@@ -2,6 +2,7 @@
 
 import asyncio
 import json
+import math
 import signal
 import subprocess
 import sys
@@ -15,6 +16,7 @@ import pool_worker
 import pytest
 from headwater_client import AsyncHeadwater, Cancellation, Cancelled, Gap, Headwater
 from headwater_client import StateDefinition as Definition
+from headwater_client._subscriptions import pool_requests
 from support import GUARD_SECONDS, other_tasks, until
 from test_stream import refused
 from test_subscriptions import acknowledged, running, subscribe
@@ -150,6 +152,25 @@ async def test_the_slots_share_their_requests(server, async_client, name):
     assert len(handled) == len(set(handled)) == 128
     assert all(wake["done"] and wake["acks"] for wake in wakes)
     assert len([it for it in requests if not it.url.path.endswith("/claim")]) <= 8
+
+
+async def test_after_a_quick_response_an_ack_takes_half_of_the_slots(
+    server, async_client, name, monkeypatch
+):
+    monkeypatch.setattr(pool_requests, "QUICK_RESPONSE_SECONDS", math.inf)
+    _, agents = await new_pool(async_client, name, range(256))
+    sizes, handled = [], []
+
+    async def record(request):
+        sizes.append(len(wakes_in(request)))
+
+    async with watched(server, record) as client:
+        pool = client.bucket(name).subscription("agents")
+        async with running(pool.work(lambda name, _: handled.append(name), concurrency=64)):
+            await acknowledged(agents)
+    assert len(handled) == len(set(handled)) == 256
+    # Only the wakes of the first claim are acknowledged before any response to an ack.
+    assert sum(size for size in sizes if size > 32) <= 64
 
 
 async def test_a_poison_stream_is_delayed_alone_and_its_attempts_are_counted(async_client, name):
