@@ -58,7 +58,7 @@ def machine(folder: Path) -> str:
     """The machine in one line."""
     facts = Path("/proc/cpuinfo").read_text().splitlines()
     models = [line.split(":", 1)[1] for line in facts if line.startswith("model name")]
-    cpu = models[0].strip() if models else platform.machine()
+    cpu = re.sub(r"\(R\)| Processor", "", models[0]).strip() if models else platform.machine()
     memory = os.sysconf("SC_PAGE_SIZE") * os.sysconf("SC_PHYS_PAGES") / 2**30
     mount = _output("findmnt", "--noheadings", "--output", "FSTYPE", "--target", str(folder))
     kernel = platform.release()

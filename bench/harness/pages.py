@@ -49,8 +49,8 @@ The first replay of a chat is averaged over chats that are up to four minutes ol
 them from [its cache or a segment](reference/memory.md#replays-of-chats). The last section also
 times a chat that was written a moment ago.
 
-Append rates depend heavily on the machine, and the advantage over `ds-rust` can vanish, so measure
-them on your own hardware.
+Append rates depend heavily on the machine, and so does the order of the servers. Measure them on
+your own hardware.
 """
 
 COMPARISON = """## Where Headwater leads and trails
