@@ -49,7 +49,7 @@ The first replay of a chat is averaged over chats that are up to four minutes ol
 them from [its cache or a segment](reference/memory.md#replays-of-chats). The last section also
 times a chat that was written a moment ago.
 
-Append rates depend heavily on the machine, and so does the order of the servers. Measure them on
+Append rates depend heavily on the machine, and the fastest server can differ too. Measure them on
 your own hardware.
 """
 

@@ -21,8 +21,9 @@ LEASE_ENDED = ("FENCED", "SUBSCRIPTION_NOT_FOUND")
 # The server's limit, less what a claim with the longest name of a worker takes.
 MAX_BODY_BYTES = 254 << 10
 BYTES_PER_WAKE = MAX_BODY_BYTES // MAX_REQUEST_WAKES
-# After so quick a response, a request takes only half of the slots, and the worker runs the other
-# half meanwhile. With slower commits, as on an object store, that half would wait for a second one.
+# While responses are this quick, a request has the wakes of at most half of the slots. The worker
+# then runs one half while the server handles the other. With slow commits, as on an object store,
+# the second half would have to wait for a further commit.
 QUICK_RESPONSE_SECONDS = 0.02
 # Smaller halves are not worth a further request.
 MIN_HALF_WAKES = 32
