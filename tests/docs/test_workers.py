@@ -10,7 +10,7 @@ from tests.docs.terminal import DEV, PATIENCE_SECONDS, Terminal, blocks, code_bl
 from tests.support.server import eventually
 
 GUIDE = "docs/guides/workers.md"
-WORKER, START, SEND, PARK, DEADLINE, SNOOZE, FAIRNESS = code_blocks(GUIDE, "js")
+WORKER, START, SEND, PARK, DEADLINE, SNOOZE, DIGEST, FAIRNESS = code_blocks(GUIDE, "js")
 (RUN, QUEUE), (SHOW, SKIP) = blocks(GUIDE)
 EVENTS = "docs/guides/events.md"
 DEMO = "http://127.0.0.1:4437/demo"
@@ -88,12 +88,18 @@ class Workers(Terminal):
         self.type(f"{SKIP} --yes")
         self.wait_for("last")
 
-    def test_a_bad_mail_is_parked(self):
+    def test_the_bad_mails_of_two_users_are_parked_without_the_rule_of_the_bucket(self):
+        rule = "http://127.0.0.1:4437/-/retention-rule/demo -H 'Stream-Retention: max-age=1d'"
+        self.type(f"curl --fail -X PUT {rule}")
         self.queue("mail-ada", "bad", "last")
+        self.queue("mail-bob", "bad", "last")
         self.start(SEND, PARK)
-        self.wait_for("last")
-        (parked,) = json.loads(self.type(f"curl {DEMO}/parked"))
-        self.assertEqual((parked["stream"], parked["mail"]["id"]), ("mail-ada", "bad"))
+        self.wait_for("last", tries=2)
+        parked = json.loads(self.type(f"curl {DEMO}/parked"))
+        jobs = sorted((job["stream"], job["mail"]["id"]) for job in parked)
+        self.assertEqual(jobs, [("mail-ada", "bad"), ("mail-bob", "bad")])
+        self.assertIn("max-age", self.type(f"curl --head {DEMO}/mail-ada"))
+        self.assertNotIn("max-age", self.type(f"curl --head {DEMO}/parked"))
 
     def test_a_call_that_hangs_is_repeated(self):
         self.queue("mail-ada", "hung", "last")
@@ -135,6 +141,16 @@ class Workers(Terminal):
         last = json.dumps({"type": "closed"})
         self.type(f"curl --fail {DEMO}/mail-bob -H 'Stream-Closed: true' --json '{last}'")
         self.wait_for_alarms("mailer", 1)
+
+    def test_each_digest_is_sent_once_although_the_clock_of_the_worker_is_behind(self):
+        behind = "const { now } = Date\nDate.now = () => now() - 3000\n"
+        digest = behind + DIGEST.replace("86_400_000", "200")
+        self.store("mail-ada", {"type": "subscribed"})
+        self.start(SEND, code=re.sub(r"async function handle.*?\n}\n", digest, WORKER, flags=re.S))
+        eventually("three digests", PATIENCE_SECONDS, lambda: len(self.times) >= 3)
+        self.store("mail-ada", {"type": "unsubscribed"}, "POST")
+        self.wait_for_alarms("mailer", 0)
+        self.assertEqual({len(tries) for tries in self.times.values()}, {1})
 
     def test_an_unpaid_order_expires_and_a_paid_one_has_no_alarm(self):
         (self.work / "expiry.mjs").write_text(code_blocks(EVENTS, "js")[1])

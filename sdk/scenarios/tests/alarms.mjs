@@ -6,7 +6,7 @@ import { until } from "./context.mjs"
 import { finish, jobsOfWebhook, POOL, PULLED, pendingJobs, sentAcks } from "./jobs.mjs"
 
 /** These times are in Unix milliseconds. */
-const PAST = 1_000_000
+const PAST = 1_000_000_000_000
 const FUTURE = 4_000_000_000_000
 
 const micros = (ms) => 1000 * ms

@@ -25,6 +25,25 @@ test("an alarm takes a date, and its batch can be posted to another thread", asy
   assert.deepEqual([errors, ...copies.map(({ alarm }) => alarm)], [[], undefined, deadline])
 })
 
+test("a number in another unit than milliseconds is refused, but a date can be any time", async (t) => {
+  const [now, alarms] = [Date.now(), []]
+  function handler({ alarm, setAlarm }) {
+    if (alarm) return alarms.push(alarm)
+    for (const wrong of [1, 60_000, now / 1000, 1e11]) {
+      assert.throws(() => setAlarm(wrong), { name: "RangeError", message: /seconds or a duration/ })
+    }
+    for (const wrong of [1e14 + 1, now * 1000]) {
+      assert.throws(() => setAlarm(wrong), { name: "RangeError", message: /microseconds$/ })
+    }
+    for (const right of [0, 1e11 + 1, now, 1e14, new Date(now * 1000), new Date(60_000)]) {
+      setAlarm(right)
+    }
+  }
+  const { errors } = work(t, client, await newPool(client, 1), { handler })
+  await until(() => alarms.length + errors.length > 0)
+  assert.deepEqual([errors, alarms], [[], [new Date(60_000)]])
+})
+
 test("an alarm cannot be set after the handler has returned", async (t) => {
   const [jobs, batches] = [await newPool(client, 1), []]
   work(t, client, jobs, { handler: (batch) => batches.push(batch) })

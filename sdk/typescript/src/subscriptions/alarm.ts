@@ -5,10 +5,14 @@ import type { PoolWake } from "./wake.js"
 
 /** In an acknowledgement, this time clears the alarm. */
 const NO_ALARM = 0
+/** As milliseconds, these are the years 1973 and 5138. A number beyond them has another unit. */
+const [MIN_MS, MAX_MS] = [1e11, 1e14]
 
 export class Alarm {
   /** The time of a due alarm, until a finished batch has cleared or replaced it. */
   dueAt?: number
+  /** Whether the stream of a due alarm was closed at the claim. */
+  readonly isStreamClosed: boolean
   readonly #wake?: PoolWake
   #isInHandler = false
   #requested?: number
@@ -16,6 +20,7 @@ export class Alarm {
   /** Only a pool has a `wake` with an alarm. */
   constructor(wake?: PoolWake) {
     this.#wake = wake
+    this.isStreamClosed = wake?.closed === true
     if (wake?.alarm_due) this.dueAt = Number(wake.alarm_at_ms)
   }
 
@@ -57,6 +62,10 @@ function toUnixMs(time: Date | number): number {
   if (typeof ms !== "number" || Number.isNaN(new Date(ms).getTime())) {
     const given = typeof ms === "number" ? time : `a value of the type ${typeof time}`
     throw new TypeError(`setAlarm takes a valid Date, Unix milliseconds or null, not ${given}`)
+  }
+  if (typeof time === "number" && ((ms > 0 && ms <= MIN_MS) || ms > MAX_MS)) {
+    const unit = ms > MAX_MS ? "microseconds" : "seconds or a duration"
+    throw new RangeError(`setAlarm takes a Date or Unix milliseconds, but ${ms} looks like ${unit}`)
   }
   return Math.max(Math.ceil(ms), NO_ALARM + 1)
 }

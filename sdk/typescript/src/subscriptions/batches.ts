@@ -50,6 +50,7 @@ export class Batches {
   readonly #cursor: Cursor
   #first: Pending["first"]
   #offset: string
+  #hasSeenClose = false
   #gap?: Gap
   #page?: Page
   #endpoint?: Endpoint<Bytes>
@@ -67,9 +68,10 @@ export class Batches {
   }
 
   /** A batch without messages, after the last one. */
-  empty(): Batch<unknown> {
+  empty(wasClosed: boolean): Batch<unknown> {
     const { incarnation } = this.#cursor
-    return { messages: [], offset: this.#offset, incarnation, upToDate: true, closed: false }
+    const closed = wasClosed || this.#hasSeenClose
+    return { messages: [], offset: this.#offset, incarnation, upToDate: true, closed }
   }
 
   /** The next `size` messages, or fewer at the end of a page. */
@@ -82,6 +84,7 @@ export class Batches {
     if (this.#gap) batch.gap = this.#gap
     this.#gap = undefined
     this.#offset = batch.offset
+    this.#hasSeenClose = batch.closed
     const hasTail = batch.upToDate || Number(batch.offset) >= Number(this.#cursor.tail)
     this.isAtEnd = hasTail && !this.#page
     return batch

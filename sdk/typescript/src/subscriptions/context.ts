@@ -30,7 +30,8 @@ export interface WorkBatch<T> extends Batch<T> {
    * Unix milliseconds. The alarm is stored with the acknowledgement of this batch, so a handler
    * that throws sets none.
    *
-   * @throws `TypeError` outside a pool, and `UPGRADE_INCOMPLETE` with a server before 0.14.0.
+   * @throws `TypeError` outside a pool, `RangeError` for a number that looks like seconds,
+   * microseconds or a duration, and `UPGRADE_INCOMPLETE` with a server before 0.14.0.
    */
   setAlarm: (time: Date | number | null | undefined) => void
 }

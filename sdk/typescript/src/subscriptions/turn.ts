@@ -84,7 +84,7 @@ export class Turn {
     for (let size = isRetry ? 1 : maxBatch; hasMore(); size = Math.min(2 * size, maxBatch)) {
       // A due alarm comes after the messages, in a batch of its own.
       const rings = batches.isAtEnd
-      const batch = rings ? batches.empty() : await batches.next(size)
+      const batch = rings ? batches.empty(alarm.isStreamClosed) : await batches.next(size)
       dueAt ??= performance.now() + TURN_MS
       // The handler can change its batch.
       const { offset, incarnation } = batch

@@ -67,6 +67,8 @@ export interface PoolWake extends Claim {
   /** A server without alarms sends neither of these two. */
   alarm_at_ms?: number | null
   alarm_due?: boolean
+  /** Only comes with a due alarm. */
+  closed?: boolean
 }
 
 export function toCursor(cursor: WireCursor): Cursor {

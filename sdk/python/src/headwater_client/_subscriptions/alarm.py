@@ -18,6 +18,8 @@ class Alarm:
     def __init__(self, wake: dict[str, Any]) -> None:
         # The time of a due alarm, until it has rung, or a finished batch has changed it.
         self.due_at: int | None = wake["alarm_at_ms"] if wake.get("alarm_due") else None
+        # The wake says so only with a due alarm.
+        self.is_stream_closed: bool = wake.get("closed", False)
         # What the finished batches have set.
         self.finished: int | None = None
         self.is_in_handler = False

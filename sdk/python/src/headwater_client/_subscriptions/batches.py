@@ -117,6 +117,7 @@ class Batches:
         self._page_bytes = PAGE_BYTES_PER_MESSAGE * max_batch
         self._lease = lease
         self._offset = cursor.acked_offset
+        self._has_seen_close = False
         self._gap = cursor.gap
         self._page: Page | None = None
         # Frames do not say it, so it is requested when it matters.
@@ -151,11 +152,12 @@ class Batches:
             self._page = None
         return self._advance(batch)
 
-    def empty(self, alarm: datetime, attempt: int | None) -> Batch:
+    def empty(self, alarm: datetime, was_closed: bool, attempt: int | None) -> Batch:
         """The batch of a due alarm, after the last one with messages."""
         incarnation, lease = self._cursor.incarnation, self._lease
+        closed = was_closed or self._has_seen_close
         return Batch(
-            [], self._offset, True, False, incarnation, lease=lease, attempt=attempt, alarm=alarm
+            [], self._offset, True, closed, incarnation, lease=lease, attempt=attempt, alarm=alarm
         )
 
     def _labelled(self, shared: Batch, attempt: int | None) -> Batch:
@@ -172,7 +174,7 @@ class Batches:
         )
 
     def _advance(self, batch: Batch) -> Batch:
-        self._offset, self._gap = batch.offset, None
+        self._offset, self._gap, self._has_seen_close = batch.offset, None, batch.closed
         if not self._page:
             self.is_at_end = batch.up_to_date or batch.offset >= self._cursor.tail_offset
         return batch

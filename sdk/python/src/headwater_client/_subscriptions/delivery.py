@@ -213,8 +213,9 @@ class Delivery(ABC):
 
     def _ring(self, batches: Batches) -> Batch | None:
         """A due alarm comes after the messages, in a batch of its own."""
-        time = self._alarm.ring() if self._alarm else None
-        return batches.empty(time, self._attempt) if time else None
+        if self._alarm and (time := self._alarm.ring()):
+            return batches.empty(time, self._alarm.is_stream_closed, self._attempt)
+        return None
 
     async def _save(self, name: str, is_last: bool) -> bool:
         """Returns whether more batches of the stream follow."""
