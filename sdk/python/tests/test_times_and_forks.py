@@ -37,26 +37,23 @@ def caught_up(bucket, **options):
     return batches
 
 
-def recording(requests, ignores_times):
-    """A hook that records shared reads, and can make the server ignore `times` as 0.12.0 does."""
+def recording(requests):
+    """A hook that records shared reads."""
 
     async def hook(request):
         if "/-/read" in request.url.path or "long-poll" in str(request.url):
             requests.append((request.method, request.url.params.get("times")))
-        if ignores_times and "/-/read" in request.url.path:
-            request.url = request.url.copy_remove_param("times")
 
     return hook
 
 
-@pytest.mark.parametrize("ignores_times", [False, True])
-async def test_a_projection_gets_a_time_for_each_json_message(server, bucket, name, ignores_times):
+async def test_a_projection_gets_a_time_for_each_json_message(server, bucket, name):
     streams = {each: filled(bucket, each, *["x" * 30_000] * 3) for each in "abc"}
     bucket.stream("text", "text/plain").create()
     bucket.stream("text", "text/plain").append("x")
     requests, found = [], {}
     async with (
-        watched(server, recording(requests, ignores_times)) as client,
+        watched(server, recording(requests)) as client,
         aclosing(client.bucket(name).follow(times=True)) as batches,
     ):
         async for batch in batches:
@@ -66,11 +63,10 @@ async def test_a_projection_gets_a_time_for_each_json_message(server, bucket, na
                 break
     assert found == {"text": [None], **{each: times_of(it) for each, it in streams.items()}}
     assert all(isinstance(time, int) for time in found["a"])
-    assert (len(requests) == 1) == ignores_times
+    assert len(requests) > 1
 
 
-@pytest.mark.parametrize("ignores_times", [False, True])
-async def test_followers_with_times_share_a_second_connection(server, bucket, name, ignores_times):
+async def test_followers_with_times_share_a_second_connection(server, bucket, name):
     streams = [filled(bucket, each, 0) for each in "abc"]
     requests = []
 
@@ -78,9 +74,7 @@ async def test_followers_with_times_share_a_second_connection(server, bucket, na
         return await anext(batch.times async for batch in batches if batch.messages)
 
     async with AsyncExitStack() as stack:
-        client = await stack.enter_async_context(
-            watched(server, recording(requests, ignores_times))
-        )
+        client = await stack.enter_async_context(watched(server, recording(requests)))
         followers = [client.stream(f"{name}/{each}").follow(times=each != "c") for each in "abc"]
         for follower in followers:
             await anext(await stack.enter_async_context(aclosing(follower)))
@@ -90,7 +84,7 @@ async def test_followers_with_times_share_a_second_connection(server, bucket, na
             for stream in streams:
                 stream.append(number)
             assert await waiting == [times_of(streams[0])[-1:], times_of(streams[1])[-1:], None]
-    assert (("GET", "true") in requests) == ignores_times
+    assert ("GET", "true") not in requests
 
 
 def test_a_projection_skips_what_a_fork_has_inherited(bucket, name):

@@ -40,17 +40,6 @@ function caughtUp(bucket, options) {
 const storedTimes = async (stream) =>
   (await all(stream.read({ times: true }))).flatMap(({ times }) => times)
 
-/** As a server does that lacks the parameter. */
-const ignoreTimes = (proxy) => {
-  proxy.rule = ({ url }) =>
-    url.startsWith("/-/read")
-      ? async ({ response, forward }) => {
-          const upstream = await forward(url.replace("times=true", ""))
-          upstream.pipe(response.writeHead(upstream.statusCode, upstream.headers))
-        }
-      : undefined
-}
-
 test("followers with times share a second connection", async (t) => {
   const { proxy, proxied, stream } = await newBucket(t)
   const streams = await Promise.all(range(12).map((id) => stream(id, 1)))
@@ -74,33 +63,19 @@ test("followers with times share a second connection", async (t) => {
   assert.ok(plain.batches.every((batch) => !("times" in batch)))
 })
 
-test("a follower long-polls if shared reads have no times", async (t) => {
-  const { proxy, proxied, stream } = await newBucket(t)
-  const direct = await stream("a", 1)
-  ignoreTimes(proxy)
-  const { of } = collect(t, (rest) => proxied.stream("a").follow({ times: true, ...rest }))
-  await until(() => proxy.matching(/^GET.*live=long-poll/).length > 0)
-  await direct.append([2])
-  await until(() => of("messages").length === 2)
-  assert.deepEqual(of("times"), await storedTimes(direct))
+test("a projection has times", async (t) => {
+  const { bucket, proxied, stream } = await newBucket(t)
+  // It takes several pages.
+  const long = range(5).map((number) => `${number}`.padEnd(30_000))
+  const streams = { a: await stream("a", ...long), b: await stream("b", ...long) }
+  await (await bucket.stream("binary", BINARY).create()).append([Uint8Array.of(1)])
+  const { of } = collect(t, (rest) => proxied.follow({ times: true, ...rest }))
+  await until(() => ["a", "b"].every((id) => of("messages", id).length === 5))
+  await streams.b.append([6])
+  await until(() => of("messages", "b").length === 6 && of("messages", "binary").length === 1)
+  for (const id of ["a", "b"]) assert.deepEqual(of("times", id), await storedTimes(streams[id]))
+  assert.deepEqual(of("times", "binary"), [])
 })
-
-for (const isIgnored of [false, true]) {
-  test(`a projection has times${isIgnored ? " if shared reads lack them" : ""}`, async (t) => {
-    const { bucket, proxy, proxied, stream } = await newBucket(t)
-    // It takes several pages.
-    const long = range(5).map((number) => `${number}`.padEnd(30_000))
-    const streams = { a: await stream("a", ...long), b: await stream("b", ...long) }
-    await (await bucket.stream("binary", BINARY).create()).append([Uint8Array.of(1)])
-    if (isIgnored) ignoreTimes(proxy)
-    const { of } = collect(t, (rest) => proxied.follow({ times: true, ...rest }))
-    await until(() => ["a", "b"].every((id) => of("messages", id).length === 5))
-    await streams.b.append([6])
-    await until(() => of("messages", "b").length === 6 && of("messages", "binary").length === 1)
-    for (const id of ["a", "b"]) assert.deepEqual(of("times", id), await storedTimes(streams[id]))
-    assert.deepEqual(of("times", "binary"), [])
-  })
-}
 
 test("skipInherited yields each message once, also for a fork of a fork", async (t) => {
   const { bucket, stream } = await newBucket(t)

@@ -7,7 +7,7 @@ import { isTemporary } from "../http/retry.js"
 import { Suspensions } from "../http/suspensions.js"
 import type { Batch } from "../read/batch.js"
 import { hasPartialCharacter } from "../read/characters.js"
-import { type Entry, requireTimes, toBatch } from "../read/entry.js"
+import { type Entry, toBatch } from "../read/entry.js"
 import type { Gap } from "../read/retention.js"
 import { MAX_STREAMS } from "../read/shared-read.js"
 import type { Session } from "../session.js"
@@ -84,7 +84,7 @@ export class GroupReader {
    */
   async read<T>(group: Member<T>[], signal: AbortSignal): Promise<{ canRetry: boolean }> {
     // A proxy can refuse these long bodies, and still pass on those of live readers.
-    const suspension = `${this.#route} for groups${this.#times ? " with times" : ""}`
+    const suspension = `${this.#route} for groups`
     const hadSucceeded = this.#hasSucceeded
     try {
       if (!this.#suspended.has(suspension)) await this.#fill(group, signal)
@@ -112,7 +112,6 @@ export class GroupReader {
       }
       const response = await this.#session.attempt(this.#route, request, readJson<Entries>)
       this.#hasSucceeded = true
-      if (this.#times) response.streams.forEach(requireTimes)
       const results = new Map(response.streams.map((result) => [result.stream, result]))
       for (const stream of wanted) receive(stream, results.get(stream.entry.stream_id))
       wanted = wanted.filter((stream) => missingBytes(stream) > 0)

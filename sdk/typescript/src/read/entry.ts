@@ -1,7 +1,6 @@
 /** The entries of a response of `POST /-/read`. */
 
 import { type Codec, fromBase64 } from "../codec.js"
-import { ForeignResponse } from "../errors.js"
 import { isObject } from "../kinds.js"
 import type { Batch } from "./batch.js"
 import { numbered } from "./records.js"
@@ -22,11 +21,6 @@ export interface Entry {
   retention_rule?: string
   code?: string
   detail?: string
-}
-
-/** A server that does not know the parameter `times` ignores it, which counts as a refusal. */
-export function requireTimes({ status, encoding, times }: Entry): void {
-  if (status === 200 && !encoding && !times) throw new ForeignResponse("has no times")
 }
 
 /** Each reader of an entry may change its messages. React Native has no `structuredClone`. */

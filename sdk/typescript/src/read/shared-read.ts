@@ -9,7 +9,7 @@ import type { Suspensions } from "../http/suspensions.js"
 import type { StreamPath } from "../path.js"
 import { isolatesRequests } from "../runtime.js"
 import { childController, onAbort } from "../signals.js"
-import { copyJson, type Entry, requireTimes } from "./entry.js"
+import { copyJson, type Entry } from "./entry.js"
 import { Follower } from "./follower.js"
 import type { Position } from "./positions.js"
 
@@ -174,7 +174,6 @@ class Group {
       for await (const { streams } of this.#owner.answers(current)) {
         signal.throwIfAborted()
         this.#hasAnswered = true
-        if (this.#owner.times) streams.forEach(requireTimes)
         if (streams.length === 0) this.#releaseIdle()
         for (const entry of streams) this.#deliver(entry, requested.get(entry.stream))
       }

@@ -11,7 +11,7 @@ from .._errors import HeadwaterError
 from .._http import SLOWEST_UPLOAD_BYTES
 from .._http.retries import ONCE_IN_BACKGROUND, is_temporary
 from .._http.suspensions import Suspensions
-from .._read.shared_reads import MAX_STREAMS, lacks_times, read_request
+from .._read.shared_reads import MAX_STREAMS, read_request
 from .._results import Batch, BucketBatch, Gap
 from .._session import Session
 from .feed import Entry
@@ -149,9 +149,6 @@ class GroupReads:
             # After a success, one stall is more likely a frozen server than a proxy.
             if not is_temporary(error) or (has_stalled and not had_succeeded):
                 self._refused.add(self._bucket)
-            return None
-        if self._times and any(map(lacks_times, page["streams"])):
-            self._refused.add(self._bucket)
             return None
         self._has_succeeded = True
         return {result["stream"]: result for result in page["streams"]}

@@ -38,11 +38,6 @@ def read_request(bucket: str, streams: Mapping[str, object], times: bool) -> Req
     return request
 
 
-def lacks_times(entry: dict[str, Any]) -> bool:
-    """Whether an entry shows that an older server has ignored the parameter `times`."""
-    return bool(entry.get("messages")) and "encoding" not in entry and "times" not in entry
-
-
 class SharedReads:
     def __init__(self, session: Session) -> None:
         self.session = session
@@ -234,8 +229,6 @@ class Connection:
     def _dispatch(self, entry: dict[str, Any], start: _Position) -> None:
         name, messages = entry["stream"], entry["messages"]
         followers = list(self.followers.get(name, ()))
-        if self._has_times and lacks_times(entry):
-            raise _Refused
         if (
             entry["status"] != 200
             or (entry.get("beyond_tail") and not start.incarnation)
