@@ -68,6 +68,23 @@ async def test_a_question_from_before_the_redaction_is_refused(bucket, name, red
     await drain_answers(bucket)
 
 
+async def test_a_backend_does_not_store_the_text_of_its_earlier_load_again(bucket, name, redact):
+    chats = AsyncChatStore(bucket)
+    first = await converse(bucket, name, [question("1", f'"Zoë"\n{SECRET}')])
+    outdated = [*await chats.load(name), question("2", "Go on")]
+    redact(f"answer-{name}.{first['id']}")
+    await converse(bucket, name, outdated)
+    assert (await chats.load(name))[:3] == [question("1", f'"Zoë"\n{MASKED}'), *outdated[1:]]
+    await drain_answers(bucket)
+
+
+async def test_an_edit_can_replace_an_x_in_a_chat_without_a_redaction(bucket, name):
+    for text in "a box", "a bot":
+        await converse(bucket, name, [question("1", text)])
+    assert (await AsyncChatStore(bucket).load(name))[0] == question("1", "a bot")
+    await drain_answers(bucket)
+
+
 async def test_a_load_that_a_redaction_interrupts_begins_again(bucket, name, redact, monkeypatch):
     answer = await converse(bucket, name, [question("1", SECRET)])
     read, pending = AsyncStream.read, [f"answer-{name}.{answer['id']}"]

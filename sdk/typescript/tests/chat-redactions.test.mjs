@@ -123,6 +123,19 @@ describe("after a redaction", { concurrency: 4 }, () => {
     await answersCleanly(page, MASKED, "one", "2")
   })
 
+  test("a backend does not store the text of its earlier load again", async (t) => {
+    const { backend, id, open, converse, redact } = await begin(t)
+    await converse(open({ sync: false }), SECRET, `Not ${SECRET}`)
+    const question = { id: "own", role: "user", parts: [{ type: "text", text: "2" }] }
+    const outdated = [...(await backend.store.load(id)), question]
+    await redact()
+    const request = new Request("http://127.0.0.1/", { method: "POST" })
+    const response = await backend.store.respond(id, outdated, async function* () {}, request)
+    assert.equal(response.status, 200)
+    assert.deepEqual(shown(await backend.store.load(id)), [MASKED, `Not ${MASKED}`, "2"])
+    assert.deepEqual(await redact(), [])
+  })
+
   test("a load that it interrupts begins again", async (t) => {
     const proxy = await openProxy(t, server.url)
     const { backend, id, open, converse, redact } = await begin(t, proxy.url)

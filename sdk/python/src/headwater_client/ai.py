@@ -19,6 +19,7 @@ from ._ai.events import (
     with_last_state,
 )
 from ._ai.log import Announced, ChatLog, changes_after, now_ms
+from ._ai.masks import with_masks
 from ._ai.repair import repair_messages
 from ._ai.snapshot import MIN_SAVED_BYTES, Events, load_events, publish_snapshot
 from ._ai.turn import Turn, to_turn, versions_of
@@ -477,9 +478,12 @@ def _turn_of(
     was_new: bool,
 ) -> Turn | None:
     """A request that its page has built before a redaction can have the removed text."""
-    if announced and announced.redactions < log.count_redactions(stored.incarnation):
+    redactions = log.count_redactions(stored.incarnation)
+    if announced and announced.redactions < redactions:
         return None
-    return to_turn(messages, stored, announced, was_new)
+    # A backend announces nothing, and may have loaded its messages before the redaction.
+    sent = with_masks(messages, stored.messages) if redactions else messages
+    return to_turn(sent, stored, announced, was_new)
 
 
 def _may_continue_again(stored: StoredChat, announced: Announced | None) -> bool:

@@ -1,4 +1,4 @@
-/** Keeps a page's copy of a message from undoing a redaction, whose masks are runs of `x`. */
+/** Keeps an earlier copy of a message from undoing a redaction, whose masks are runs of `x`. */
 
 import type { UIMessage } from "ai"
 import { utf8 } from "../codec.js"

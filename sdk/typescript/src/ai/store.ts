@@ -32,7 +32,7 @@ import {
   toStoredChat,
   VERSION,
 } from "./events.js"
-import { countRedactions } from "./masks.js"
+import { countRedactions, withMasks } from "./masks.js"
 import { type Chunks, ModelOutput } from "./model.js"
 import { answerPrefix, CHAT_PREFIX } from "./names.js"
 import { Throttle, type ThrottleOptions } from "./throttle.js"
@@ -263,9 +263,12 @@ export class ChatStore {
       return json({ answer: { ...link, id: shared, closed: false, offset: "-1", isShared: true } })
     }
     const decide = () => {
+      const redactions = countRedactions(log, stored)
       // The page has built its request before a redaction, so that can have the removed text.
-      const isOutdated = announced && (announced.redactions ?? 0) < countRedactions(log, stored)
-      return isOutdated ? undefined : toTurn(messages, stored, announced, wasNew)
+      if (announced && (announced.redactions ?? 0) < redactions) return undefined
+      // A backend announces nothing, and may have loaded its messages before the redaction.
+      const sent = redactions > 0 ? withMasks(messages, stored.messages) : messages
+      return toTurn(sent, stored, announced, wasNew)
     }
     let turn = decide()
     if (turn && log.answer && stored.request && !stored.state) {
