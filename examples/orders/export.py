@@ -8,7 +8,8 @@ bucket = Headwater("http://127.0.0.1:4437").bucket("demo")
 db = duckdb.connect("orders.duckdb")
 db.execute("""CREATE TABLE IF NOT EXISTS events
     (stream TEXT, next_offset TEXT, incarnation TEXT, time TIMESTAMP, event JSON)""")
-saved = db.execute("SELECT stream, max(next_offset), incarnation FROM events GROUP BY ALL")
+saved = db.execute("""SELECT stream, max(next_offset), arg_max(incarnation, next_offset)
+    FROM events GROUP BY stream""")
 positions = {row[0]: row[1:] for row in saved.fetchall()}
 
 for batch in bucket.follow(prefix="order-", positions=positions, deletions=True,
