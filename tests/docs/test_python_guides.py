@@ -240,18 +240,20 @@ class Export(PythonGuide):
         self.assertEqual(rows, self.expected_rows())
         self.assertEqual(len(rows), 23)
 
-    def test_a_redaction_repeats_no_event(self):
+    def test_the_redaction_of_a_trimmed_stream_repeats_no_event(self):
         for number in range(8):
             self.create(f"order-{number}")
-        for turn in range(3):
-            for stream in self.own:
-                self.append(stream, 2)
-            self.type("python export.py")
-            # Each turn masks another digit of the first id, and so changes the incarnation.
-            ranges = [{"offset": len('{"id": "') + turn, "length": 1}]
-            for stream in self.own:
-                ask("POST", f"/demo/{stream}/redactions", {"ranges": ranges})
+            self.append(f"order-{number}", 2)
         self.type("python export.py")
+        for stream, (first, _) in self.own.items():
+            second = len(json.dumps(first)) + 1
+            ask("PUT", f"/demo/{stream}/snapshot/{second:020}", {})
+            ask("PUT", f"/demo/{stream}/retention/{second:020}")
+            ranges = [{"offset": second + len('{"id": "'), "length": 8}]
+            ask("POST", f"/demo/{stream}/redactions", {"ranges": ranges})
+            self.append(stream, 2)
+        for _ in range(2):
+            self.type("python export.py")
         exported = [(stream, event) for stream, _, event in self.exported_rows()]
         self.assertEqual(exported, [(it, event) for it in self.own for event in self.own[it]])
 
