@@ -7,12 +7,13 @@ import subprocess
 import sys
 import unittest
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
 from itertools import count
 
 import psycopg
 
 from tests.docs.terminal import PATIENCE_SECONDS, code_blocks
-from tests.support.postgres import postgres
+from tests.support.postgres import running_postgres
 from tests.support.server import BUCKET, Server, eventually, free_port
 
 GUIDE = "docs/guides/outbox.md"
@@ -34,16 +35,16 @@ class Outbox(unittest.TestCase):
 
     @classmethod
     def setUpClass(cls):
-        cls.postgres = cls.enterClassContext(postgres())
+        cls.postgres = cls.enterClassContext(running_postgres())
 
     def setUp(self):
         name = f"shop{next(self.databases)}"
-        with psycopg.connect(f"{self.postgres}/postgres", autocommit=True) as admin:
+        with psycopg.connect(f"{self.postgres.url}/postgres", autocommit=True) as admin:
             admin.execute(f"CREATE DATABASE {name}")
-        self.database = f"{self.postgres}/{name}"
+        self.database = f"{self.postgres.url}/{name}"
         self.db = self.connect()
         self.db.execute(TABLES)
-        # With one producer for each stream, a key for each event would be refused.
+        # A key for each event would be refused.
         flags = ("--auth", "--max-producers", "2")
         options = {"port": free_port(), "environment": {"HEADWATER_ROOT_KEY": ROOT_KEY}}
         self.server = self.enterContext(Server.temporary(*flags, **options))
@@ -187,7 +188,66 @@ class Outbox(unittest.TestCase):
         self.drain()
         self.assertEqual(self.events("order-17"), [0, 1, 2])
 
-    def test_new_producers_keep_a_restored_database_from_losing_events(self):
+    def test_a_failover_to_a_replica_that_lacks_a_commit_drops_no_later_event(self):
+        self.enqueue("order-17", "replicated")
+        copy = ["--write-recovery-conf", "--checkpoint=fast", "--no-sync"]
+        self.postgres.run("pg_basebackup", "--dbname", self.database, "--pgdata=replica", *copy)
+        self.enqueue("order-17", "not replicated")
+        self.drain()
+        self.postgres.crash()
+        self.postgres.start("replica")
+        self.postgres.run("pg_ctl", "promote")
+        self.db = self.connect()
+        self.enqueue("order-17", "after the failover")
+        self.drain()
+        expected = ["replicated", "not replicated", "after the failover"]
+        self.assertEqual(self.events("order-17"), expected)
+
+    def test_events_arrive_once_and_in_order_after_a_crash(self):
+        self.enqueue("order-17", "sent")
+        self.assertEqual(self.start_relay(KILL_AFTER_APPEND).wait(PATIENCE_SECONDS), -9)
+        self.enqueue("order-17", "waiting")
+        self.postgres.crash()
+        self.postgres.start()
+        self.db = self.connect()
+        self.enqueue("order-17", "after the crash")
+        # A gap refuses the old producer's last event, as a temporary error could.
+        self.db.execute("UPDATE outbox SET seq = 2 WHERE seq = 1")
+        relay = self.start_relay()
+        self.wait_until("the refusal", lambda: ("order-17", "PRODUCER_GAP") in self.waiting())
+        self.kill(relay)
+        self.assertEqual(self.events("order-17"), ["sent"])
+        self.db.execute("UPDATE outbox SET seq = 1, retry_at = NULL WHERE seq = 2")
+        self.drain()
+        self.assertEqual(self.events("order-17"), ["sent", "waiting", "after the crash"])
+
+    def test_the_crash_of_one_process_starts_new_producers(self):
+        """The start time stays, although `synchronous_commit = off` can lose commits."""
+        self.enqueue("order-17", "before")
+        os.kill(self.db.info.backend_pid, signal.SIGKILL)
+
+        def has_recovered():
+            with suppress(psycopg.OperationalError):
+                self.db = self.connect()
+                return not self.db.execute("TABLE outbox_streams").fetchall()
+
+        self.wait_until("the recovery", has_recovered)
+        self.enqueue("order-17", "after")
+        self.drain()
+        self.assertEqual(self.events("order-17"), ["before", "after"])
+
+    def test_the_restore_of_a_dump_on_the_same_server_drops_no_later_event(self):
+        self.enqueue("order-17", "in the dump")
+        self.postgres.run("pg_dump", "--format=custom", "--file=dump", self.database)
+        self.enqueue("order-17", "after the dump")
+        self.drain()
+        self.postgres.run("pg_restore", "--clean", "--dbname", self.database, "dump")
+        self.enqueue("order-17", "after the restore")
+        self.drain()
+        expected = ["in the dump", "after the dump", "after the restore"]
+        self.assertEqual(self.events("order-17"), expected)
+
+    def test_new_producers_keep_restored_rows_from_losing_events(self):
         self.enqueue("order-17", "in the backup")
         for table in ("outbox", "outbox_streams"):
             self.db.execute(f"CREATE TABLE saved_{table} AS TABLE {table}")
