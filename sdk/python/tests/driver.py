@@ -227,6 +227,15 @@ class Operation:
 
         await self.each(self.headwater.bucket(self.bucket).changes(retry_for=math.inf), show)
 
+    async def do_changes_by_attr(self):
+        async def show(changes):
+            streams = {each.stream_id: each.attrs for each in changes.streams}
+            item = {name: getattr(changes, name) for name in ("complete", "unmatched", "deleted")}
+            reply(id=self.id, item={**item, "streams": streams})
+
+        options = {"attr": self.attr, "prefix": self.prefix, "attrs": True, "retry_for": math.inf}
+        await self.each(self.headwater.bucket(self.bucket).changes(**options), show)
+
     async def do_state_update(self):
         def decide(state):
             reply(id=self.id, item=state)

@@ -164,6 +164,14 @@ function operations(request, signal, emit) {
         emit(streams.map(({ id }) => id))
       }
     },
+    async changes_by_attr() {
+      const options = { attr: request.attr, prefix: request.prefix, attrs: true, signal }
+      for await (const changes of client.bucket(request.bucket).changes(options)) {
+        const { complete, unmatched, deleted } = changes
+        const streams = Object.fromEntries(changes.streams.map(({ id, attrs }) => [id, attrs]))
+        emit({ complete, streams, unmatched, deleted })
+      }
+    },
     async state_update() {
       function decide(state) {
         emit(state)

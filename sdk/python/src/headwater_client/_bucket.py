@@ -14,7 +14,7 @@ from ._http.listing import entries, pages
 from ._leases import checked_lease
 from ._messages import JSON
 from ._projection.positions import Position, Positions
-from ._read.changes import ChangeFeed
+from ._read.changes import ChangeFeed, is_listed
 from ._results import BucketBatch, Changes, StreamEntry, SubscriptionInfo
 from ._session import Session
 from ._state.definition import State, StateDefinition
@@ -128,20 +128,22 @@ class AsyncBucket:
         *,
         prefix: str = "",
         attrs: bool = False,
+        attr: str | None = None,
         retry_for: float | None = None,
     ) -> AsyncGenerator[Changes, None]:
         """Yields which streams have changed, and then waits for further changes.
 
         `Bucket.changes` describes the arguments.
         """
-        feed = ChangeFeed(self._session, self._id, prefix, after, attrs=attrs)
+        feed = ChangeFeed(self._session, self._id, prefix, after, attrs=attrs, attr=attr)
         try:
             while True:
                 page = await self._session.retry(feed.next_page, self._session.following(retry_for))
                 changed = page["streams"]
                 yield Changes(
-                    streams=[_entry(each) for each in changed if each["status"] != "Deleted"],
-                    deleted=[each["stream_id"] for each in changed if each["status"] == "Deleted"],
+                    streams=[_entry(each) for each in changed if is_listed(each)],
+                    deleted=_ids(changed, "Deleted"),
+                    unmatched=_ids(changed, "Unmatched"),
                     next=page["next"],
                     complete=page["complete"],
                 )
@@ -214,6 +216,10 @@ class AsyncBucket:
         if newest_first:
             query["order"] = "last_write"
         return pages(self._session, f"/{self._id}/streams", query, "streams", _entry)
+
+
+def _ids(changed: list[dict[str, Any]], status: str) -> list[str]:
+    return [entry["stream_id"] for entry in changed if entry["status"] == status]
 
 
 def _entry(entry: dict[str, Any]) -> StreamEntry:

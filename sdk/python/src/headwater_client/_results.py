@@ -204,7 +204,9 @@ class Changes:
     next: str
     """Pass it to `Bucket.changes` to continue after these changes."""
     complete: bool
-    """Whether `streams` has all streams that exist."""
+    """Whether `streams` has all selected streams."""
+    unmatched: list[str] = field(default_factory=list)
+    """The ids of streams that exist, but do not match `attr`. Drop their rows, if you have any."""
 
 
 @dataclass(frozen=True)

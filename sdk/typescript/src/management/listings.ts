@@ -34,7 +34,9 @@ export interface Changes {
   streams: StreamEntry[]
   /** The ids of the streams that were deleted or have expired. */
   deleted: string[]
-  /** `streams` has all selected streams: any other one is deleted. */
+  /** The ids of streams that exist, but do not match `attr`. Drop their rows, if you have any. */
+  unmatched: string[]
+  /** `streams` has all selected streams: any other one is deleted, or does not match `attr`. */
   complete: boolean
   /** Pass it as `after` to continue. */
   next: string
@@ -58,7 +60,12 @@ export interface ListOptions extends CallOptions {
 export interface ChangesOptions extends LiveOptions {
   /** Reports only the streams whose ids begin with this text. */
   prefix?: string
-  /** `next` of earlier changes, or `now`. Without it, the first result has all streams. */
+  /** Reports only the streams with this value of a top-level attribute, such as `status=failed`. */
+  attr?: string
+  /**
+   * `next` of earlier changes with the same `prefix` and `attr`, or `now`. Without it, the first
+   * result has all streams.
+   */
   after?: string
   /** Adds each stream's attributes to its entry. */
   attrs?: boolean
@@ -76,15 +83,16 @@ export async function* listStreams(connection: Session, bucketPath: string, opti
 export async function* followChanges(
   connection: Session,
   bucketPath: string,
-  { prefix, after, attrs }: ChangesOptions,
+  { prefix, attr, after, attrs }: ChangesOptions,
   request: Request,
 ) {
   const path = `/-/changes${bucketPath}`
-  const current = () => ({ ...request, query: { prefix, after, attrs } })
+  const current = () => ({ ...request, query: { prefix, attr, after, attrs } })
   for await (const feed of connection.live.answers<WireChanges>(path, current)) {
     after = feed.next
     const changes = toChanges(feed)
-    // A server that does not know the parameter ignores it.
+    // A server that does not know a parameter ignores it.
+    if (attr && feed.attr === undefined) throw new ForeignResponse("ignores the filter")
     if (attrs && changes.streams.some((entry) => entry.attrs === undefined)) {
       throw new ForeignResponse("has no attributes")
     }
@@ -106,10 +114,13 @@ function toEntry(entry: WireEntry): StreamEntry {
 }
 
 function toChanges(feed: WireChanges): Changes {
-  const isDeleted = (entry: WireEntry) => entry.status === "Deleted"
+  const idsOf = (status: WireEntry["status"]) =>
+    feed.streams.filter((entry) => entry.status === status).map((entry) => entry.stream_id)
+  const isListed = ({ status }: WireEntry) => status !== "Deleted" && status !== "Unmatched"
   return {
-    streams: feed.streams.filter((entry) => !isDeleted(entry)).map(toEntry),
-    deleted: feed.streams.filter(isDeleted).map((entry) => entry.stream_id),
+    streams: feed.streams.filter(isListed).map(toEntry),
+    deleted: idsOf("Deleted"),
+    unmatched: idsOf("Unmatched"),
     complete: feed.complete,
     next: feed.next,
   }

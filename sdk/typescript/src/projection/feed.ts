@@ -17,7 +17,7 @@ const MAX_BACKLOG_MS = 250
 export interface WireEntry {
   stream_id: string
   incarnation?: string
-  status: "Open" | "Closed" | "Deleted"
+  status: "Open" | "Closed" | "Deleted" | "Unmatched"
   content_type: string
   tail_offset: number
   snapshot_offset?: number | null
@@ -29,7 +29,7 @@ export interface WireEntry {
 }
 
 export type WirePage = { streams: WireEntry[] }
-export type WireChanges = { streams: WireEntry[]; complete: boolean; next: string }
+export type WireChanges = { streams: WireEntry[]; complete: boolean; next: string; attr?: string }
 
 /** All streams that exist are in the pages from `beginsListing` to `endsListing`. */
 export interface FeedPage extends WirePage {

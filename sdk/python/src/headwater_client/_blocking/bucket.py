@@ -131,17 +131,22 @@ class Bucket:
         *,
         prefix: str = "",
         attrs: bool = False,
+        attr: str | None = None,
         retry_for: float | None = None,
     ) -> Generator[Changes, None, None]:
         """Yields which streams have changed, and then waits for further changes.
 
         Args:
-            after: The `next` of an earlier result. Without it, the first result has all streams.
+            after: The `next` of an earlier result with the same `prefix` and `attr`. Without it,
+                the first result has all streams.
             prefix: Selects the streams whose ids begin with it.
             attrs: Includes the attributes of each stream, for a live list.
+            attr: Selects the streams that have an attribute with this value, as in `status=failed`.
             retry_for: Limits the seconds of retries after a failure.
         """
-        return iterate(self._bucket.changes(after, prefix=prefix, attrs=attrs, retry_for=retry_for))
+        return iterate(
+            self._bucket.changes(after, prefix=prefix, attrs=attrs, attr=attr, retry_for=retry_for)
+        )
 
     def follow(
         self,

@@ -27,6 +27,7 @@ class ChangeFeed:
         after: str | None,
         max_listing: int | None = None,
         attrs: bool = False,
+        attr: str | None = None,
     ) -> None:
         self._session = session
         self._path = f"/-/changes/{bucket}"
@@ -37,6 +38,8 @@ class ChangeFeed:
             self._query["max_listing"] = str(max_listing)
         if attrs:
             self._query["attrs"] = "true"
+        if attr is not None:
+            self._query["attr"] = checked_text("attr", attr)
         self._waits = False
         self._polls_until = 0.0
         self._listener: _Listener | None = None
@@ -53,6 +56,8 @@ class ChangeFeed:
                 request.query["live"] = "long-poll"
                 request.headers |= self._session.prefer_wait
             page = await page_of(self._session, request)
+        if self._query.get("attr") and "attr" not in page:
+            raise HeadwaterError("the response ignores the filter: upgrade the server", 200)
         if "attrs" in self._query and any(map(_lacks_attrs, page["streams"])):
             raise HeadwaterError("the response has no attrs: upgrade the server", 200)
         self._query["after"], self._waits = page["next"], True
@@ -136,8 +141,13 @@ class _Listener:
         return True
 
 
+def is_listed(entry: dict[str, Any]) -> bool:
+    """Otherwise the entry has only an id and a status."""
+    return entry["status"] not in ("Deleted", "Unmatched")
+
+
 def _lacks_attrs(entry: dict[str, Any]) -> bool:
-    return entry["status"] != "Deleted" and "attrs" not in entry
+    return is_listed(entry) and "attrs" not in entry
 
 
 def _has_news(page: Page) -> bool:
