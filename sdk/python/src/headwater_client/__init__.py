@@ -44,11 +44,12 @@ if TYPE_CHECKING:
     from ._blocking.bucket import Bucket
     from ._blocking.cancellation import Cancellation
     from ._blocking.client import Headwater
+    from ._blocking.runs import Run, RunStore
     from ._blocking.state import StateHandle
     from ._blocking.stream import Stream
     from ._blocking.subscription import Subscription
     from ._blocking.writer import Writer
-    from ._runs.format import EndReason, RunEnd, RunEvent
+    from ._runs.format import EndReason, RunEnd, RunEvent, RunResumed
     from ._runs.run import AsyncRun
     from ._runs.store import AsyncRunStore
     from ._scopes.functions import write_scopes
@@ -88,8 +89,11 @@ __all__ = [
     "Loaded",
     "Response",
     "RetryAfter",
+    "Run",
     "RunEnd",
     "RunEvent",
+    "RunResumed",
+    "RunStore",
     "Share",
     "StateDefinition",
     "StateHandle",
@@ -115,11 +119,12 @@ _IMPORTED_ON_USE = {
     "._blocking.bucket": ("Bucket",),
     "._blocking.cancellation": ("Cancellation",),
     "._blocking.client": ("Headwater",),
+    "._blocking.runs": ("Run", "RunStore"),
     "._blocking.state": ("StateHandle",),
     "._blocking.stream": ("Stream",),
     "._blocking.subscription": ("Subscription",),
     "._blocking.writer": ("Writer",),
-    "._runs.format": ("EndReason", "RunEnd", "RunEvent"),
+    "._runs.format": ("EndReason", "RunEnd", "RunEvent", "RunResumed"),
     "._runs.run": ("AsyncRun",),
     "._runs.store": ("AsyncRunStore",),
     "._scopes.functions": ("write_scopes",),

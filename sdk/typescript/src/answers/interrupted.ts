@@ -8,7 +8,7 @@ import { HEARTBEAT_SUFFIX } from "./heartbeat.js"
 import type { End } from "./relay.js"
 import { PROBE_MS, SILENCE_MS, staysSilent } from "./silence.js"
 
-/** Marks the stream of a thread of runs, which stays open and is no answer. */
+/** Marks a thread, its queue and its submitted runs, which stay open without any heartbeat. */
 export const THREAD_ATTR = "hw-thread"
 const MAX_CONCURRENT_ENDS = 256
 

@@ -3,6 +3,7 @@
 import { hasCode, hasStatus, isRedacted, STREAM_ENDED } from "../errors.js"
 import { childController, onAbort, sleep } from "../signals.js"
 import type { Stream } from "../stream.js"
+import type { WriterOptions } from "../write/writer.js"
 import { type Source, SourceReader } from "./source.js"
 
 /** While the model is silent, the writer checks this often whether the answer was stopped. */
@@ -45,6 +46,12 @@ interface Relay<T, E> {
   heartbeat?: E
   /** Replaces `SILENCE_MS`. A stop reaches a silent model within twice this time. */
   checkEveryMs?: number
+  /** Replaces the check whether another process has ended the stream. */
+  hasEnded?: (signal: AbortSignal) => Promise<boolean>
+  /** Replaces the request that closes the stream. */
+  end?: (reason: EndReason) => Promise<unknown>
+  /** Further options for the writer of the events. */
+  writing?: WriterOptions
   /** Gets a function that counts the events which the server has acknowledged. */
   onStart?: (countStored: () => number) => void
   /** Stops the model. */
@@ -88,7 +95,7 @@ export function withGrace(
 export async function relay<T, E>(stream: Stream<E | End>, options: Relay<T, E>): Promise<Outcome> {
   const { toEvent, heartbeat, abandon, checkEveryMs = SILENCE_MS } = options
   const request = { retryForMs: Infinity, signal: abandon }
-  const writer = stream.writer(request)
+  const writer = stream.writer({ ...request, ...options.writing })
   const model = childController(options.signal)
   const { signal } = model
   const reader = new SourceReader(signal, () => writer.flush())
@@ -119,7 +126,7 @@ export async function relay<T, E>(stream: Stream<E | End>, options: Relay<T, E>)
       await sleep(checkEveryMs, signal)
       if (!isSilent || writer.unsent > 0) continue
       if (heartbeat) append(heartbeat)
-      else if (await hasEnded(stream, signal)) {
+      else if (await (options.hasEnded?.(signal) ?? hasEnded(stream, signal))) {
         awaitsCleanup = !(isSilent && options.lacksSignal)
         model.abort()
       }
@@ -130,7 +137,7 @@ export async function relay<T, E>(stream: Stream<E | End>, options: Relay<T, E>)
   async function storeEnd(reason: EndReason): Promise<void> {
     for (const item of options.takeRest?.() ?? []) await appendOrWait(toEvent(item))
     await writer.flush()
-    await stream.unordered.close({ type: "end", reason }, request)
+    await (options.end?.(reason) ?? stream.unordered.close({ type: "end", reason }, request))
   }
 
   let reason: EndReason = "error"

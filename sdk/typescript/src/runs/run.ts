@@ -6,14 +6,14 @@ import type { FollowOptions } from "../read/reader.js"
 import { followAcrossRedactions } from "../read/redactions.js"
 import { abortError, throwIfAborted, unlessAborted } from "../signals.js"
 import type { Link, Stream } from "../stream.js"
-import { endOf, isBare, type RunItem, readTail, reasonOf } from "./format.js"
+import { endOf, isBare, isSubmitted, type RunItem, readTail, reasonOf } from "./format.js"
 import { followWhileAlive } from "./liveness.js"
 
 /** The options of `Run.follow`. */
 export interface RunFollowOptions extends LiveOptions {
   /**
-   * Waits for a stream of bare events that does not exist yet. It has no effect on a run of
-   * `RunStore.start`, which is missing only if it has expired or was deleted.
+   * Waits for a stream of bare events that does not exist yet. It has no effect on other runs,
+   * each of which is missing only if it has expired or was deleted.
    */
   waitForCreation?: boolean
 }
@@ -37,7 +37,8 @@ export class Run<E = unknown> {
 
   /**
    * Yields all events from the first one on, waits for new ones, and then yields the end. If the
-   * worker has died, that end is `interrupted`. Leaving the loop does not stop the run.
+   * worker dies, a submitted run goes on after the item `resumed`, and a started one ends as
+   * `interrupted`. Leaving the loop does not stop the run.
    *
    * @example
    * ```ts
@@ -45,7 +46,7 @@ export class Run<E = unknown> {
    *
    * const run = await new RunStore(bucket).newest("support-7")
    * for await (const item of run?.follow() ?? []) {
-   *   console.log(item.type === "event" ? item.event : item.reason)
+   *   console.log(item.type === "event" ? item.event : item)
    * }
    * ```
    */
@@ -73,13 +74,19 @@ export class Run<E = unknown> {
     throw abortError()
   }
 
-  /** Returns why the run has ended, or `open`. It does not check whether the worker lives. */
-  async status({ signal }: CallOptions = {}): Promise<EndReason | "open"> {
+  /**
+   * Returns why the run has ended, `queued` if no worker has begun it, or else `open`. It does not
+   * check whether the worker lives.
+   */
+  async status({ signal }: CallOptions = {}): Promise<EndReason | "queued" | "open"> {
     const tail = await readTail(this.#stream, { last: 1, signal })
-    return tail.closed ? reasonOf(tail, this.id) : "open"
+    if (tail.closed) return reasonOf(tail, this.id)
+    return isSubmitted(this.id) && Object(tail.messages.at(-1)).type === "queued"
+      ? "queued"
+      : "open"
   }
 
-  /** Ends the run if it is open. Its worker aborts the agent's signal within two seconds. */
+  /** Ends the run if it is queued or open. Its worker aborts the agent within two seconds. */
   async stop({ signal }: CallOptions = {}): Promise<void> {
     await this.#stream.unordered
       .close({ type: "end", reason: "stopped" }, { signal })
@@ -98,11 +105,14 @@ export class Run<E = unknown> {
 
   #batches(options: FollowOptions) {
     if (isBare(this.id)) return followAcrossRedactions(this.#stream.endpoint, options)
-    return followWhileAlive(this.#stream, { ...options, waitForCreation: false })
+    const existing = { ...options, waitForCreation: false }
+    if (isSubmitted(this.id)) return followAcrossRedactions(this.#stream.endpoint, existing)
+    return followWhileAlive(this.#stream, existing)
   }
 
   #eventsOf(messages: unknown[]): RunItem<E>[] {
     if (isBare(this.id)) return messages.map((event) => ({ type: "event", event: event as E }))
-    return messages.filter((message) => Object(message).type === "event") as RunItem<E>[]
+    const isItem = ({ type }: { type?: unknown }) => type === "event" || type === "resumed"
+    return messages.filter((message) => isItem(Object(message))) as RunItem<E>[]
   }
 }

@@ -7,9 +7,10 @@ import { iteratorOf, type Source } from "../answers/source.js"
 import { hasCode, STREAM_ENDED } from "../errors.js"
 import type { Stream } from "../stream.js"
 import { append } from "../write/append.js"
+import { checkedJson } from "./format.js"
 
 /** Leaves a second of the two in which a stop has to reach a silent tool. */
-const STOP_CHECK_MS = 500
+export const STOP_CHECK_MS = 500
 
 /**
  * The JSON events of an agent. A function is called only if the thread is free, and gets a signal
@@ -57,7 +58,7 @@ export async function writeRun<E>(run: Stream, events: RunSource<E>): Promise<vo
 }
 
 /** Not a generator, which would pass `return` on only after the source's next event. */
-function awaited<E>(source: Source<E> | PromiseLike<Source<E>>): Source<E> {
+export function awaited<E>(source: Source<E> | PromiseLike<Source<E>>): Source<E> {
   if (typeof Object(source).then !== "function") return source as Source<E>
   const items = Promise.resolve(source).then(iteratorOf)
   return {
@@ -68,9 +69,6 @@ function awaited<E>(source: Source<E> | PromiseLike<Source<E>>): Source<E> {
   }
 }
 
-function toEvent(event: unknown) {
-  if (["undefined", "function", "symbol"].includes(typeof event) || ArrayBuffer.isView(event)) {
-    throw new TypeError("an event of a run must be a JSON value")
-  }
-  return { type: "event", event }
+export function toEvent(event: unknown) {
+  return { type: "event", event: checkedJson("an event", event) }
 }

@@ -119,8 +119,7 @@ class Answer:
                 reason = "complete" if is_complete else stop_reason
                 await self._outbox.flush()
                 self._is_ending = True
-                rest = [{"type": "token", "text": half} for half in self._half_emoji]
-                await self._stream._close_with([*rest, {"type": "end", "reason": reason}], LIVE)
+                await self._end(reason)
                 outcome = "complete" if is_complete else "stopped"
             self._is_ending = True
         except Exception:
@@ -140,12 +139,18 @@ class Answer:
         await store(self._session, start, self._retries)
         self._heartbeat.start(not isinstance(self._tokens, AsyncIterable | Collection))
 
+    async def _end(self, reason: str) -> None:
+        rest = [{"type": "token", "text": half} for half in self._half_emoji]
+        await self._stream._close_with([*rest, {"type": "end", "reason": reason}], LIVE)
+
+    async def _run_model(self) -> None:
+        await self._session.runtime.copy(self._tokens, self._encode, self._outbox)
+
     async def _copy_tokens(self) -> tuple[bool, BaseException | None]:
         """Whether the model has finished, and its error. Raises the errors of the stream."""
         if self._stop_reason:
             return False, None
-        copying = self._session.runtime.copy(self._tokens, self._encode, self._outbox)
-        model = self._model = self._scheduler.spawn(copying)
+        model = self._model = self._scheduler.spawn(self._run_model())
         watch = self._scheduler.spawn(self._watch())
         model.add_done_callback(self._changed.notify)
         watch.add_done_callback(self._changed.notify)

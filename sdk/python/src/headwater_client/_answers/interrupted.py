@@ -19,7 +19,7 @@ SILENCE_SECONDS = 10.0
 PROBE_SECONDS = 1.0
 MAX_OUTAGES = 10
 MAX_CONCURRENT_ENDS = 256
-# Marks the stream of a thread of runs, which stays open and is no answer.
+# Marks a thread, its queue and its submitted runs, which stay open without any heartbeat.
 THREAD_ATTR = "hw-thread"
 
 Identity = tuple[str, str | None]

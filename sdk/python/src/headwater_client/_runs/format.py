@@ -3,6 +3,11 @@
 A run is an answer with events in place of tokens, in the stream `run-THREAD.hw-KEY`. The stream
 `thread-THREAD` has a claim for each run. A claim names only the key, so whoever may append to one
 thread cannot make a backend read or stop the run of another.
+
+The key of a submitted run begins with `q`. Its input waits in the stream `hw-queue-THREAD`, which
+no scope for threads or runs covers. Its first message is `queued`, with the `ticket` that the input
+has too, since a key can be reused. Each worker then appends `start` or `resumed` before it calls
+the agent, and `paused` if it stops before the run's end.
 """
 
 import re
@@ -19,6 +24,8 @@ from .._stream import AsyncStream
 
 THREAD_PREFIX = "thread-"
 RUN_PREFIX = "run-"
+QUEUE_PREFIX = "hw-queue-"
+SUBMITTED_KEY_PREFIX = "q"
 KEY_SEPARATOR = ".hw-"
 
 EndReason = Literal["complete", "stopped", "error", "interrupted"]
@@ -30,7 +37,7 @@ class RunEvent(TypedDict):
     """An item of `AsyncRun.follow`.
 
     Attributes:
-        type: Tells an event from the end.
+        type: Tells an event from the other items.
         event: The JSON value that the agent has yielded.
     """
 
@@ -38,11 +45,23 @@ class RunEvent(TypedDict):
     event: Any
 
 
+class RunResumed(TypedDict):
+    """An item of `AsyncRun.follow`: the agent of a submitted run was called again.
+
+    The events before it can be incomplete, or come again.
+
+    Attributes:
+        type: Tells it from the other items.
+    """
+
+    type: Literal["resumed"]
+
+
 class RunEnd(TypedDict):
     """The last item of `AsyncRun.follow`.
 
     Attributes:
-        type: Tells the end from an event.
+        type: Tells the end from the other items.
         reason: Why the run has ended.
     """
 
@@ -56,13 +75,18 @@ def new_key() -> str:
 
 
 def is_key(key: str) -> bool:
-    return bool(re.fullmatch("[0-9a-f]{16}", key))
+    return bool(re.fullmatch("[0-9a-fq][0-9a-f]{15}", key))
 
 
 def is_bare(run_id: str) -> bool:
     """Whether the application writes this run itself: as bare events, and without heartbeats."""
     _, separator, key = run_id.rpartition(KEY_SEPARATOR)
     return not (separator and is_key(key))
+
+
+def is_submitted(run_id: str) -> bool:
+    """Whether a pool's lease, instead of heartbeats, shows that the worker of this run lives."""
+    return not is_bare(run_id) and run_id.rpartition(KEY_SEPARATOR)[2][0] == SUBMITTED_KEY_PREFIX
 
 
 def end_of(batch: Batch) -> EndReason | None:

@@ -1,7 +1,7 @@
 """Reads and stops one run."""
 
 import asyncio
-from collections.abc import AsyncGenerator
+from collections.abc import AsyncGenerator, Iterator
 from contextlib import aclosing
 from typing import Any, Literal
 
@@ -13,9 +13,11 @@ from .format import (
     EndReason,
     RunEnd,
     RunEvent,
+    RunResumed,
     end_of,
     follow_across_redactions,
     is_bare,
+    is_submitted,
     read_tail,
     reason_of,
 )
@@ -39,16 +41,17 @@ class AsyncRun:
         self._stream = stream
         self._writing = writing
 
-    async def follow(self) -> AsyncGenerator[RunEvent | RunEnd, None]:
+    async def follow(self) -> AsyncGenerator[RunEvent | RunResumed | RunEnd, None]:
         """Yields all events from the first one on, waits for new ones, and then yields the end.
 
-        If the worker has died, that end is `interrupted`. Leaving the loop does not stop the run.
+        If the worker dies, a submitted run goes on after the item `resumed`, and a started one ends
+        as `interrupted`. Leaving the loop does not stop the run.
         """
         async with aclosing(self._batches()) as batches:
             async for batch in batches:
                 messages = batch.messages[:-1] if end_of(batch) else batch.messages
-                for event in self._events_of(messages):
-                    yield RunEvent(type="event", event=event)
+                for item in self._items_of(messages):
+                    yield item
                 if batch.closed:
                     note_end(self._stream)
                     yield RunEnd(type="end", reason=reason_of(batch, self.id))
@@ -65,13 +68,21 @@ class AsyncRun:
         note_end(self._stream)
         return reason_of(closing, self.id)
 
-    async def status(self) -> EndReason | Literal["open"]:
-        """Returns why the run has ended, or `open`. It does not check whether the worker lives."""
+    async def status(self) -> EndReason | Literal["queued", "open"]:
+        """Returns why the run has ended, `queued` if no worker has begun it, or else `open`.
+
+        It does not check whether the worker lives.
+        """
         tail = await read_tail(self._stream, 1)
-        return reason_of(tail, self.id) if tail.closed else "open"
+        if tail.closed:
+            return reason_of(tail, self.id)
+        match tail.messages:
+            case [*_, {"type": "queued"}] if is_submitted(self.id):
+                return "queued"
+        return "open"
 
     async def stop(self) -> None:
-        """Ends the run if it is open. Its worker cancels the agent within two seconds."""
+        """Ends the run if it is queued or open. Its worker cancels the agent within two seconds."""
         with ignoring(*STREAM_ENDED):
             try:
                 await stop(self._stream)
@@ -87,12 +98,17 @@ class AsyncRun:
         return await self._stream.link(expires_in_seconds)
 
     def _batches(self, last: int | None = None) -> AsyncGenerator[Batch, None]:
-        if is_bare(self.id):
+        if is_bare(self.id) or is_submitted(self.id):
             return follow_across_redactions(self._stream, last)
         return follow_while_alive(self._stream, last)
 
-    def _events_of(self, messages: list[Any]) -> list[Any]:
+    def _items_of(self, messages: list[Any]) -> Iterator[RunEvent | RunResumed]:
         if is_bare(self.id):
-            return messages
-        objects = (each for each in messages if isinstance(each, dict))
-        return [each.get("event") for each in objects if each.get("type") == "event"]
+            yield from (RunEvent(type="event", event=each) for each in messages)
+            return
+        for message in messages:
+            kind = isinstance(message, dict) and message.get("type")
+            if kind == "event":
+                yield RunEvent(type="event", event=message.get("event"))
+            elif kind == "resumed":
+                yield RunResumed(type="resumed")

@@ -1,26 +1,42 @@
-"""Starts, finds and deletes the runs of threads."""
+"""Submits, starts, finds and deletes the runs of threads."""
 
 import asyncio
-from collections.abc import AsyncIterable, Callable, Iterable, Mapping
+from collections.abc import AsyncIterable, Awaitable, Callable, Iterable, Mapping
 from contextlib import suppress
-from typing import NamedTuple
+from typing import Any, NamedTuple, NoReturn
 
 from .._answers.interrupted import THREAD_ATTR
 from .._bucket import AsyncBucket
-from .._errors import STREAM_ENDED, Conflict, ignoring, log
+from .._errors import STREAM_ENDED, Conflict, HeadwaterError, ignoring, log
+from .._messages import JSON, encode
+from .._results import StreamEntry
 from .._scheduler import GRACE_SECONDS
 from .._stream import AsyncStream
-from .format import KEY_SEPARATOR, RUN_PREFIX, THREAD_PREFIX, end_of, is_key, new_key, read_tail
+from .format import (
+    KEY_SEPARATOR,
+    QUEUE_PREFIX,
+    RUN_PREFIX,
+    THREAD_PREFIX,
+    end_of,
+    is_key,
+    is_submitted,
+    new_key,
+    read_tail,
+)
 from .liveness import has_worker
+from .queue_worker import QueueWorker
 from .run import AsyncRun
-from .worker import note_end, start_writing
+from .submission import Submission, submitted_key
+from .worker import checked_events, note_end, start_writing
 
 DAY_SECONDS = 86_400
 # With less, an open run could expire between two heartbeats.
 MIN_TTL_SECONDS = 10
 # A thread has to outlive its open run, whose writes do not renew the thread's TTL.
 MAX_RUN_SECONDS = 30 * DAY_SECONDS
-MAX_CONCURRENT_DELETES = 32
+MAX_CONCURRENT_REQUESTS = 32
+# A submission is repeated if its thread was created or deleted meanwhile.
+MAX_SUBMIT_ATTEMPTS = 10
 
 
 class _Thread(NamedTuple):
@@ -33,7 +49,7 @@ class _Thread(NamedTuple):
 
 
 class AsyncRunStore:
-    """The runs of agents in a bucket. A thread is a conversation, and has at most one open run.
+    """The runs of agents in a bucket. A thread is a conversation, whose runs execute one at a time.
 
     The store keeps nothing in memory, so any process can read and stop any run.
 
@@ -72,12 +88,53 @@ class AsyncRunStore:
             raise ValueError(f"ttl_seconds must be a whole number of at least {MIN_TTL_SECONDS}")
         self._bucket = bucket
         self._ttl_seconds = ttl_seconds
+        self._thread_ttl_seconds = ttl_seconds + MAX_RUN_SECONDS
         self._on_error = on_error or _log_error
+
+    async def submit(self, thread_id: str, input: object, *, key: str | None = None) -> AsyncRun:
+        """Queues a run for `work`, and returns when its input is stored.
+
+        ```python
+        from headwater_client import AsyncRunStore
+
+        run = await AsyncRunStore(bucket).submit("support-8", "Where is it?", key="message-1")
+        print(await run.status())  # queued
+        ```
+
+        Args:
+            thread_id: Names the conversation.
+            input: A value that `append` takes. The agent gets it as plain JSON values.
+            key: An idempotency key, such as the id of the user's message. A further call with the
+                same thread and key returns the same run, until that has expired.
+
+        Raises:
+            Conflict: With the code `STREAM_EXISTS`, if the thread has runs of `start`.
+        """
+        return await self._submit(thread_id, encode([input], JSON)[0], key)
+
+    async def work(
+        self,
+        agent: Callable[[str, str, Any], AsyncIterable[object] | Iterable[object]],
+        *,
+        concurrency: int = 1,
+    ) -> NoReturn:
+        """Executes the submitted runs of the bucket, until the call is cancelled.
+
+        Any number of processes can call it, all with the same agent. If a worker stops or dies,
+        another one calls the agent again with the same run.
+
+        Args:
+            agent: Gets the thread's id, the run's id and the input, and yields the events. It is
+                cancelled if its run is stopped, or if this worker stops or loses the run.
+            concurrency: How many threads this worker serves side by side.
+        """
+        worker = QueueWorker(self._bucket, agent, self._on_error)
+        await worker.work(worker.handle, concurrency)
 
     async def start(
         self, thread_id: str, events: AsyncIterable[object] | Iterable[object]
     ) -> AsyncRun:
-        """Starts a run, and stores its events in the background.
+        """Starts a run in this process, and stores its events in the background.
 
         If the thread has an open run, the call waits for a sign of that run's worker. After ten
         seconds without one, it ends that run with `interrupted` and starts the new one.
@@ -89,12 +146,10 @@ class AsyncRunStore:
                 A synchronous one runs on the event loop, and a stop ends it between two events.
 
         Raises:
-            Conflict: With the code `THREAD_BUSY`, if the worker of an open run lives.
+            Conflict: With the code `THREAD_BUSY`, if the worker of an open run lives, and with
+                `STREAM_EXISTS` if the thread has runs of `submit`.
         """
-        is_one_value = isinstance(events, str | bytes | Mapping)
-        if is_one_value or not isinstance(events, AsyncIterable | Iterable):
-            kind = type(events).__name__
-            raise TypeError(f"a run takes an iterable of events, such as a generator, not a {kind}")
+        checked_events(events)
         try:
             run_id, stream = await self._claim(thread_id)
         except BaseException:
@@ -107,11 +162,8 @@ class AsyncRunStore:
 
     async def newest(self, thread_id: str) -> AsyncRun | None:
         """Finds the thread's newest run. Returns None if it has none, or if that has expired."""
-        if run_id := (await self._read_thread(thread_id)).run_id:
-            with ignoring(*STREAM_ENDED):
-                await read_tail(self._stream_of(run_id), 0)
-                return self.get(run_id)
-        return None
+        run_id = (await self._read_thread(thread_id)).run_id
+        return self.get(run_id) if run_id and await self._exists(run_id) else None
 
     def get(self, run_id: str) -> AsyncRun:
         """A handle of the run in the stream `run-ID`, even if that holds bare events.
@@ -121,30 +173,76 @@ class AsyncRunStore:
         return AsyncRun(run_id, self._stream_of(run_id))
 
     async def stop(self, thread_id: str) -> None:
-        """Stops the thread's open run, if it has one: see `AsyncRun.stop`."""
-        if run_id := (await self._read_thread(thread_id)).run_id:
-            await self.get(run_id).stop()
+        """Stops the thread's open run, and all its queued ones: see `AsyncRun.stop`."""
+        if not (run_id := (await self._read_thread(thread_id)).run_id):
+            return
+        if not is_submitted(run_id):
+            return await self.get(run_id).stop()
+        unfinished = [entry for entry in await self._list_runs(thread_id) if not entry.closed]
+        # The run that has begun is the longest. It is stopped last, or the next one would begin.
+        unfinished.sort(key=lambda entry: int(entry.offset))
+        for entries in unfinished[:-1], unfinished[-1:]:
+            await _in_groups(entries, lambda name: self.get(name.removeprefix(RUN_PREFIX)).stop())
 
     async def delete(self, thread_id: str) -> None:
-        """Deletes the thread and its runs, which cancels an open one. Repeat it after a failure."""
+        """Deletes the thread, its queue and its runs, which cancels them. Repeat a failed call."""
         thread = await self._read_thread(thread_id)
+        queue = self._bucket.stream(QUEUE_PREFIX + thread_id)
+        is_started = thread.run_id and not is_submitted(thread.run_id)
         if thread.run_id:
-            newest = self._stream_of(thread.run_id)
-            await newest.delete()
-            note_end(newest)
+            first = self._stream_of(thread.run_id) if is_started else queue
+            await first.delete()
+            note_end(first)
         # A concurrent start now fails to claim the thread, or its run is in the listing.
         with ignoring("STREAM_REPLACED"):
             await thread.stream.delete()
+        if not is_started:
+            # A queue can be new, or outlast its thread. A key for `start` has no scope for it.
+            with ignoring("FORBIDDEN"):
+                await queue.delete()
+        runs = await self._list_runs(thread_id)
+        await _in_groups(runs, lambda name: self._bucket.stream(name).delete())
+
+    async def _submit(self, thread_id: str, input: bytes, idempotency_key: str | None) -> AsyncRun:
+        key = submitted_key(idempotency_key)
+        run = self.get(_checked_id(thread_id) + KEY_SEPARATOR + key)
+        queue = self._bucket.stream(QUEUE_PREFIX + thread_id)
+        submission = Submission(
+            key, input, run._stream, queue, self._ttl_seconds, self._thread_ttl_seconds
+        )
+        attempts = 0
+        while True:
+            thread = await self._read_thread(thread_id)
+            if thread.run_id and not is_submitted(thread.run_id):
+                raise _used_by("start")
+            try:
+                await submission.store(thread.stream, is_first=not thread.run_id)
+                return run
+            except HeadwaterError as error:
+                if error.code not in ("OFFSET_MISMATCH", "STREAM_CLOSED", *STREAM_ENDED):
+                    raise
+                # An earlier call, or an attempt whose response was lost, may have stored the run.
+                if await self._exists(run.id):
+                    return run
+                if (attempts := attempts + 1) == MAX_SUBMIT_ATTEMPTS:
+                    raise
+
+    async def _list_runs(self, thread_id: str) -> list[StreamEntry]:
         prefix = RUN_PREFIX + thread_id + KEY_SEPARATOR
-        names = [entry.stream_id async for entry in self._bucket.list(prefix=prefix)]
-        runs = [self._bucket.stream(name) for name in names if is_key(name.removeprefix(prefix))]
-        for first in range(0, len(runs), MAX_CONCURRENT_DELETES):
-            group = runs[first : first + MAX_CONCURRENT_DELETES]
-            await asyncio.gather(*(run.delete() for run in group))
+        entries = self._bucket.list(prefix=prefix)
+        return [entry async for entry in entries if is_key(entry.stream_id.removeprefix(prefix))]
+
+    async def _exists(self, run_id: str) -> bool:
+        with ignoring(*STREAM_ENDED):
+            await read_tail(self._stream_of(run_id), 0)
+            return True
+        return False
 
     async def _claim(self, thread_id: str) -> tuple[str, AsyncStream]:
         """Creates a run, and makes it the thread's newest."""
         thread = await self._read_thread(thread_id)
+        if thread.run_id and is_submitted(thread.run_id):
+            raise _used_by("submit")
         if thread.run_id and await has_worker(self._stream_of(thread.run_id)):
             raise _busy()
         if thread.closed:
@@ -159,8 +257,7 @@ class AsyncRunStore:
             # The start precedes the claim, because nothing would end an empty run.
             await stream._unordered.append({"type": "start"})
             if not thread.offset:
-                ttl_seconds = self._ttl_seconds + MAX_RUN_SECONDS
-                await _create(thread.stream, ttl_seconds, {THREAD_ATTR: True})
+                await _create(thread.stream, self._thread_ttl_seconds, {THREAD_ATTR: True})
             await thread.stream._unordered.append({"run": key}, expect_offset=thread.offset or "-1")
         except BaseException as error:
             # This frees the thread if the claim was stored after all. If it fails, the run expires.
@@ -199,10 +296,21 @@ async def _create(
     await stream.create(attrs=attrs, ttl_seconds=ttl_seconds, inherit_rule=False, if_missing=True)
 
 
+async def _in_groups(entries: list[StreamEntry], request: Callable[[str], Awaitable[None]]) -> None:
+    for first in range(0, len(entries), MAX_CONCURRENT_REQUESTS):
+        group = entries[first : first + MAX_CONCURRENT_REQUESTS]
+        await asyncio.gather(*(request(entry.stream_id) for entry in group))
+
+
 def _checked_id(name: str) -> str:
     if isinstance(name, str) and name and "/" not in name:
         return name
     raise ValueError("the id of a thread or a run is a str that is not empty and has no slash")
+
+
+def _used_by(method: str) -> Conflict:
+    detail = f"the thread has runs of {method}: use that method, or delete the thread first"
+    return Conflict(detail, 409, "STREAM_EXISTS")
 
 
 def _busy() -> Conflict:

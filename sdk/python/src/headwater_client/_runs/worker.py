@@ -1,7 +1,7 @@
 """Writes the events of a run that has claimed its thread."""
 
 import asyncio
-from collections.abc import AsyncIterable, Callable, Iterable
+from collections.abc import AsyncIterable, Callable, Iterable, Mapping
 from contextlib import suppress
 from typing import Any
 
@@ -18,6 +18,23 @@ UNFINISHED = (
     "the client or its event loop has ended before the run:"
     " await run.wait() or drain_answers(bucket) first"
 )
+
+
+def checked_events(events: object) -> AsyncIterable[Any] | Iterable[Any]:
+    is_one_value = isinstance(events, str | bytes | Mapping)
+    if is_one_value or not isinstance(events, AsyncIterable | Iterable):
+        kind = type(events).__name__
+        raise TypeError(f"a run takes an iterable of events, such as a generator, not a {kind}")
+    return events
+
+
+async def report(
+    session: Session, on_error: Callable[[Exception], object], error: Exception
+) -> None:
+    try:
+        await session.runtime.call(on_error, error)
+    except Exception:
+        log.exception("the on_error of a run has failed")
 
 
 async def start_writing(
@@ -50,7 +67,16 @@ class _Workers:
         self.by_path: dict[str, _Worker] = {}
 
 
-class _Worker(Answer):
+class EventWriter(Answer):
+    """Writes an answer whose tokens are any JSON values."""
+
+    def _encode(self, event: object) -> bytes:
+        self._token_count += 1
+        (value,) = encode([event], JSON)
+        return b'{"type":"event","event":%b}' % value
+
+
+class _Worker(EventWriter):
     _heartbeat_type = RunHeartbeat
 
     async def work(self, on_error: Callable[[Exception], object]) -> None:
@@ -67,19 +93,13 @@ class _Worker(Answer):
                 failure = None
         finally:
             if failure:
-                await self._report(failure, on_error)
+                await report(self._session, on_error, failure)
 
     def _failure_at_shutdown(self) -> Exception | None:
         if isinstance(self._model_error, Exception):
             return self._model_error
         # A reader can get the end, and close the client, before the worker has its response.
         return None if self._is_ending else ClientClosed(UNFINISHED)
-
-    async def _report(self, failure: Exception, on_error: Callable[[Exception], object]) -> None:
-        try:
-            await self._session.runtime.call(on_error, failure)
-        except Exception:
-            log.exception("the on_error of a run has failed")
 
     async def _end_with_error(self) -> bool:
         """The run is still open if the server has refused an event. Returns whether it exists."""
@@ -101,8 +121,3 @@ class _Worker(Answer):
             if count == self._token_count:
                 await self._outbox.put(to_json(RUN_HEARTBEAT))
             await self._outbox.flush()
-
-    def _encode(self, event: object) -> bytes:
-        self._token_count += 1
-        (value,) = encode([event], JSON)
-        return b'{"type":"event","event":%b}' % value
