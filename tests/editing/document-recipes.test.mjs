@@ -1,11 +1,15 @@
-// Runs the recipes of the guide for documents: the snapshot worker, versions and Automerge.
+// Runs the recipes of the guide for documents: an agent's edit, the snapshot worker, versions and
+// Automerge.
 //
 //   HEADWATER_BINARY=PATH node --test document-recipes.test.mjs
 
 import assert from "node:assert/strict"
+import { spawn } from "node:child_process"
 import { randomUUID } from "node:crypto"
+import { once } from "node:events"
 import { after, test } from "node:test"
 import * as Y from "yjs"
+import { afterServer, hang, openProxy } from "../../sdk/scenarios/tests/proxy.mjs"
 import { randomFrom } from "../support/random.mjs"
 import { startServer, until } from "../support/server.mjs"
 import { Headwater } from "./client.mjs"
@@ -13,9 +17,9 @@ import { importRecipes } from "./guides.mjs"
 
 const BINARY = { contentType: "application/octet-stream" }
 
-const [worker, versions, , automerge] = await importRecipes("docs/guides/documents.md")
+const [, worker, versions, , automerge] = await importRecipes("docs/guides/documents.md")
 // After the guides' module hook, so that there is one copy of Yjs.
-const { syncYDoc } = await import("headwater-client/yjs")
+const { editYDoc, syncYDoc } = await import("headwater-client/yjs")
 
 process.env.HEADWATER_ROOT_KEY = randomUUID()
 const args = ["serve", "--auth"]
@@ -72,6 +76,79 @@ test("the worker publishes snapshots of idle and of changing documents", async (
     assert.equal(doc.getMap().get("text").trim(), "30")
   }
 })
+
+test("the worker asks only about large open documents, and stops at once", async (t) => {
+  const bucket = await root.bucket("stopping").create()
+  const large = [new Uint8Array(300_000)]
+  await (await bucket.stream("doc-a-small", BINARY).create()).append([new Uint8Array(100)])
+  await (await bucket.stream("doc-b-closed", BINARY).create()).close(large[0])
+  for (const id of ["doc-c", "doc-d"])
+    await (await bucket.stream(id, BINARY).create()).append(large)
+  const reported = t.mock.method(console, "error", () => {})
+  for (const waitsAt of [/^HEAD/, /bootstrap/]) {
+    const [proxy, stop] = [await openProxy(t, server.url), new AbortController()]
+    proxy.always(waitsAt, hang)
+    const own = new Headwater(proxy.url, process.env.HEADWATER_ROOT_KEY).bucket(bucket.id)
+    const working = worker.publishSnapshots(own, stop.signal)
+    await until(() => proxy.matching(waitsAt).length > 0)
+    stop.abort()
+    await working
+    const asked = proxy.matching(/^HEAD/).map(({ url }) => url.split("?")[0])
+    assert.match(asked.join(), /^\/stopping\/doc-[cd]$/)
+  }
+  assert.equal(reported.mock.callCount(), 0)
+})
+
+/** Runs the guide's handler in a process of its own, whose summaries have its name. */
+function startAgent(t, url, bucket, name) {
+  const program = `
+    import { importRecipes } from "./guides.mjs"
+    const [{ summarizer }] = await importRecipes("docs/guides/documents.md")
+    const { Headwater } = await import("headwater-client")
+    const bucket = new Headwater("${url}", process.env.HEADWATER_ROOT_KEY).bucket("${bucket.id}")
+    const handler = summarizer(bucket, async (text) => "${name}: " + text.length + " letters. ")
+    await bucket.subscription("agent").work(handler, { onError() {} })`
+  const options = { cwd: import.meta.dirname, stdio: "inherit" }
+  const child = spawn(process.execPath, ["--input-type=module", "-e", program], options)
+  const exited = once(child, "exit")
+  const kill = () => child.kill("SIGKILL") && exited
+  t.after(kill)
+  return { kill }
+}
+
+for (const failure of ["crashes after its append", "appends after its successor"]) {
+  test(`an agent's edit happens once if its worker ${failure}`, async (t) => {
+    const bucket = await root.bucket(`agent-${randomUUID()}`).create()
+    const stream = await bucket.stream("doc-plan", BINARY).create()
+    await editYDoc(stream, (doc) => doc.getText("text").insert(0, "Agenda"))
+    const pool = bucket.subscription("agent")
+    await pool.create({ pattern: "tasks", pool: true })
+    await (await bucket.stream("tasks").create()).append([{ id: "task-1", document: "plan" }])
+    const isDone = async () => (await pool.info()).pendingStreams === 0
+
+    // The proxy keeps the first worker's append, or its response, until the worker is dead.
+    const proxy = await openProxy(t, server.url)
+    const crashes = failure.startsWith("crashes")
+    const append = /^POST .*(doc-plan|\/-\/append)/
+    proxy.always(append, crashes ? afterServer(hang) : hang)
+    const first = startAgent(t, proxy.url, bucket, "first")
+    const text = () => editYDoc(stream, (doc) => doc.getText("text").toString())
+    await until(async () => (crashes ? (await text()) !== "Agenda" : proxy.matching(append)[0]))
+    await first.kill()
+    assert.equal(await isDone(), false)
+    // This ends the dead worker's lease without a wait, and leaves its task pending.
+    await pool.seek({ tasks: "0".repeat(20) })
+
+    startAgent(t, server.url, bucket, "second")
+    await until(isDone)
+    if (!crashes) {
+      const [{ url, headers, body }] = proxy.matching(append)
+      const late = await fetch(server.url + url, { method: "POST", headers, body: await body })
+      assert.match(await late.text(), /FENCED/)
+    }
+    assert.equal(await text(), `${crashes ? "first" : "second"}: 6 letters. Agenda`)
+  })
+}
 
 function editAtRandom(doc, random) {
   const below = (limit) => Math.floor(random() * limit)

@@ -9,12 +9,14 @@ register("./resolve.mjs", import.meta.url)
 
 const importCode = (code) => import(`data:text/javascript,${encodeURIComponent(code)}`)
 
-export function importRecipes(page, edit = (code) => code) {
+export function recipesOf(page) {
   const guide = readFileSync(new URL(`../../${page}`, import.meta.url), "utf8")
   const blocks = [...guide.matchAll(/^```js\n(.*?)^```$/gms)]
-  const modules = blocks.map(([, code]) => code).filter((code) => /^export /m.test(code))
-  return Promise.all(modules.map((code) => importCode(edit(code))))
+  return blocks.map(([, code]) => code).filter((code) => /^export /m.test(code))
 }
+
+export const importRecipes = (page, edit = (code) => code) =>
+  Promise.all(recipesOf(page).map((code) => importCode(edit(code))))
 
 export async function importExample(file) {
   const entryPoints = [fileURLToPath(new URL(`../../examples/${file}`, import.meta.url))]

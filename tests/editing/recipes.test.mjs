@@ -49,7 +49,7 @@ test("StreamDB throws 410 on a trimmed stream, and a bootstrap loads its state",
 })
 
 test("Loro: an editor opens during an outage, and a viewer needs only read", async (t) => {
-  const [, , { openNotes }] = await importRecipes("docs/guides/documents.md")
+  const [, , , { openNotes }] = await importRecipes("docs/guides/documents.md")
   const rootKey = randomUUID()
   process.env.HEADWATER_ROOT_KEY = rootKey
   const args = ["serve", "--auth", "--bucket", "demo"]

@@ -21,7 +21,7 @@ for (const name of ["window", "document", "navigator", "Node", "requestAnimation
 }
 const { writeScopes } = await import("headwater-client")
 const [sharing] = await importRecipes("docs/guides/sharing.md")
-const [worker, versions] = await importRecipes("docs/guides/documents.md")
+const [, worker, versions] = await importRecipes("docs/guides/documents.md")
 const [tiptap] = await importRecipes("docs/guides/tiptap.md")
 const { syncYDoc } = await import("headwater-client/yjs")
 const { Doc, XmlElement, XmlText } = await import("yjs")

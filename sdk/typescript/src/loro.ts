@@ -1,10 +1,15 @@
 import type { LoroDoc, PeerID } from "loro-crdt"
 import { Backlog } from "./documents/backlog.js"
 import type { Binding } from "./documents/binding.js"
-import { idsBefore, idsOfImport, LoroHistory } from "./documents/loro-history.js"
+import { type EditOptions, editDocument } from "./documents/edit.js"
+import { loadLoroDraft } from "./documents/loro-draft.js"
+import { idsBefore, idsOfImport, LoroHistory, toError } from "./documents/loro-history.js"
 import { Ranges, span } from "./documents/ranges.js"
 import { SharedLog, type SharedLogOptions } from "./documents/shared-log.js"
+import { onAbort } from "./signals.js"
 import type { Stream } from "./stream.js"
+
+export type { EditOptions }
 
 /** Loro has no event for an import that is detached, or that leaves the state as it was. */
 const IMPORT_POLL_MS = 250
@@ -34,8 +39,39 @@ export function syncLoroDoc(
   return new SharedLog<Uint8Array>(stream, options, (log) => bind(doc, log))
 }
 
+/**
+ * Like `editYDoc`, for Loro. `Doc` is the class `LoroDoc` of the build that you use. The document
+ * is freed when `edit` has ended.
+ *
+ * @example
+ * ```ts
+ * import { editLoroDoc } from "headwater-client/loro"
+ * import { LoroDoc } from "loro-crdt"
+ *
+ * const binary = { contentType: "application/octet-stream" }
+ * const stream = await bucket.stream<Uint8Array>("doc-1", binary).create({ ifMissing: true })
+ * await editLoroDoc(LoroDoc, stream, (doc) => doc.getText("text").insert(0, "Approved. "))
+ * ```
+ */
+export function editLoroDoc<R>(
+  Doc: typeof LoroDoc,
+  stream: Stream<Uint8Array>,
+  edit: (doc: LoroDoc) => R | PromiseLike<R>,
+  options: EditOptions = {},
+): Promise<R> {
+  return editDocument(stream, edit, options, {
+    load: (stored, skip) => loadLoroDraft(Doc, stored, skip),
+    sync(pinned, ofLog) {
+      const doc = new Doc()
+      const log = syncLoroDoc(doc, pinned, ofLog)
+      onAbort(ofLog.signal, () => doc.free())
+      return log
+    },
+  })
+}
+
 function bind(doc: LoroDoc, log: SharedLog<Uint8Array>): Binding<Uint8Array> {
-  const history = new LoroHistory(doc)
+  const history = new LoroHistory(doc.constructor as typeof LoroDoc)
   const backlog = new Backlog(log, encode)
   /** The document's `opCount` when the backlog last had all of its operations. */
   let seenOps = 0
@@ -151,7 +187,8 @@ function bind(doc: LoroDoc, log: SharedLog<Uint8Array>): Binding<Uint8Array> {
         throw toError(error)
       }
     },
-    makeSnapshot: () => history.makeSnapshot(),
+    buildsOnSnapshot: true,
+    makeSnapshot: (base) => history.makeSnapshot(base),
     appendBeforeSnapshot: () => history.leftOut(),
     onSend(update) {
       try {
@@ -210,9 +247,4 @@ function ownCounter(doc: LoroDoc): number {
   const end = version.get(doc.peerIdStr) ?? 0
   version.free()
   return end
-}
-
-/** Loro throws strings. */
-function toError(thrown: unknown): Error {
-  return thrown instanceof Error ? thrown : new Error(String(thrown))
 }

@@ -2,15 +2,16 @@ import {
   applyUpdate,
   applyUpdateV2,
   convertUpdateFormatV2ToV1,
-  type Doc,
-  encodeStateAsUpdate,
+  Doc,
   type Transaction,
   transact,
 } from "yjs"
 import { Backlog } from "./documents/backlog.js"
 import type { Binding } from "./documents/binding.js"
+import { type EditOptions, editDocument } from "./documents/edit.js"
 import { FILLING, guardedDocs } from "./documents/schema-guard.js"
 import { SharedLog, type SharedLogOptions } from "./documents/shared-log.js"
+import { loadYjsDraft } from "./documents/yjs-draft.js"
 import {
   encodeIds,
   idsHeldBack,
@@ -18,10 +19,12 @@ import {
   idsOfTransaction,
   idsOfUpdate,
 } from "./documents/yjs-ids.js"
+import { encodeSnapshot } from "./documents/yjs-snapshot.js"
 import type { Stream } from "./stream.js"
 
 export { syncPresence } from "./documents/presence.js"
 export { type EditorSchema, guardSchema } from "./documents/schema-guard.js"
+export type { EditOptions }
 
 /**
  * Syncs a Yjs document through a binary stream, until `close` or `doc.destroy`. Content from a
@@ -44,6 +47,33 @@ export { type EditorSchema, guardSchema } from "./documents/schema-guard.js"
  */
 export function syncYDoc(doc: Doc, stream: Stream<Uint8Array>, options: SharedLogOptions = {}) {
   return new SharedLog<Uint8Array>(stream, options, (log) => bind(doc, log))
+}
+
+/**
+ * Loads a Yjs document, lets `edit` change it, and stores all changes in one append. Returns the
+ * result of `edit` once they are stored. If `edit` throws or changes nothing, nothing is stored.
+ *
+ * The document gets no updates while `edit` runs, and its changes merge with those of other
+ * editors. To fence a pool's previous worker, take `stream` from `bucket.withLease`.
+ *
+ * @example
+ * ```ts
+ * import { editYDoc } from "headwater-client/yjs"
+ *
+ * const binary = { contentType: "application/octet-stream" }
+ * const stream = await bucket.stream<Uint8Array>("doc-1", binary).create({ ifMissing: true })
+ * await editYDoc(stream, (doc) => doc.getText("text").insert(0, "Approved. "))
+ * ```
+ */
+export function editYDoc<R>(
+  stream: Stream<Uint8Array>,
+  edit: (doc: Doc) => R | PromiseLike<R>,
+  options: EditOptions = {},
+): Promise<R> {
+  return editDocument(stream, edit, options, {
+    load: loadYjsDraft,
+    sync: (pinned, ofLog) => syncYDoc(new Doc(), pinned, ofLog),
+  })
 }
 
 function bind(doc: Doc, log: SharedLog<Uint8Array>): Binding<Uint8Array> {
@@ -143,7 +173,7 @@ function bind(doc: Doc, log: SharedLog<Uint8Array>): Binding<Uint8Array> {
         mergeAtOnce(undefined, messages)
       } else mergeAtOnce(snapshot, messages)
     },
-    makeSnapshot: () => encodeStateAsUpdate(doc),
+    makeSnapshot: () => encodeSnapshot(doc),
     // A snapshot includes the updates that wait for a dependency, even those from a peer.
     appendBeforeSnapshot: () =>
       [doc.store.pendingStructs?.update, doc.store.pendingDs]

@@ -3,6 +3,7 @@ import { randomBytes } from "node:crypto"
 import { describe, test } from "node:test"
 import { Headwater, openSharedLog } from "headwater-client"
 import { LoroDoc } from "loro-crdt"
+import * as Y from "yjs"
 import {
   copyOf,
   join,
@@ -152,6 +153,107 @@ describe("snapshots", { concurrency: true }, () => {
     await until(() => ada.log.status === "closed")
     assert.match(ada.errors[0].message, /shallow/)
   })
+})
+
+describe("publish", () => {
+  const retained = async (stream) => Number((await stream.head()).retainedOffset)
+
+  for (const kind of [YJS, LORO, SET]) {
+    test(`${kind.name}: a closed stream gets a snapshot, until the program closes the log`, async (t) => {
+      const [stream, stop] = [await create(), new AbortController()]
+      const offset = await stream.append(updatesOf(kind, "a", "b"))
+      await stream.close()
+      const open = (options) => joinLoaded(t, kind, stream, { keep: "none", ...options })
+      const all = [await open(), await open(), await open({ signal: stop.signal }), await open()]
+      const [ada, closed, aborted, edited] = all
+      for (const { log } of all) await until(() => log.status === "closed")
+      closed.log.close()
+      stop.abort()
+      edited.type("c")
+      for (const { log } of [closed, aborted]) {
+        await assert.rejects(log.publish(), { name: "AbortError" })
+      }
+      await assert.rejects(edited.log.publish(), { code: "STREAM_CLOSED" })
+      assert.equal((await stream.head()).snapshotOffset, null)
+      await ada.log.publish()
+      assert.deepEqual([await retained(stream), (await open()).text()], [Number(offset), "ab"])
+    })
+
+    test(`${kind.name}: a closed stream keeps an update that the client has skipped`, async (t) => {
+      const stream = await create()
+      await stream.append(updatesOf(kind, "a"))
+      await stream.close(Uint8Array.of(255, 255))
+      const ada = await joinLoaded(t, kind, stream, { keep: "none" })
+      await until(() => ada.log.status === "closed")
+      await assert.rejects(ada.log.publish(), { code: "STREAM_CLOSED" })
+      assert.equal((await stream.head()).snapshotOffset, null)
+    })
+
+    test(`${kind.name}: keep: none discards behind a current snapshot that the client knows`, async (t) => {
+      const stream = await create()
+      const offset = await stream.append(updatesOf(kind, "a"))
+      const earlier = await joinLoaded(t, kind, stream, { keep: "none" })
+      await (await joinLoaded(t, kind, stream)).log.publish()
+      await earlier.log.publish()
+      await (await joinLoaded(t, kind, stream)).log.publish()
+      assert.equal(await retained(stream), 0)
+      await (await joinLoaded(t, kind, stream, { keep: "none" })).log.publish()
+      assert.equal(await retained(stream), Number(offset))
+    })
+  }
+
+  test("keep: none discards behind the client's own snapshot if that has failed before", async (t) => {
+    const [path, route] = [newPath(), await openRoute(t, server, rootKey)]
+    const stream = await create(path)
+    const offset = await stream.append(updatesOf(YJS, "a"))
+    const impatient = new Headwater(route.url, rootKey, { retryForMs: 0 }).stream(path, BINARY)
+    const { log } = await joinLoaded(t, YJS, impatient, { keep: "none" })
+    route.refuses = ({ url }) => url.includes("/retention/")
+    await assert.rejects(log.publish(), { status: 503 })
+    route.refuses = () => false
+    await log.publish()
+    assert.equal(await retained(stream), Number(offset))
+  })
+
+  for (const [name, options, isKept] of [
+    ["lacks text that only undo keeps", {}, false],
+    ["has deleted text with gc: false", { gc: false }, true],
+    ["has the deleted text that gcFilter keeps", { gcFilter: () => false }, true],
+  ]) {
+    test(`Yjs: a snapshot ${name}`, async (t) => {
+      const [stream, doc] = [await create(), new Y.Doc(options)]
+      const undo = new Y.UndoManager(doc.getText("text"))
+      const ada = await joinLoaded(t, YJS, stream, { doc })
+      ada.type("a secret")
+      undo.stopCapturing()
+      doc.getText("text").delete(2, 6)
+      await ada.log.flush()
+      await until(() => ada.log.publish().then(() => isCovered(stream)))
+      const { snapshot } = (await stream.bootstrap().next()).value
+      assert.equal(Buffer.from(snapshot).includes("secret"), isKept)
+      const ben = await joinLoaded(t, YJS, stream)
+      undo.undo()
+      await ben.sees("a secret")
+    })
+  }
+
+  for (const name of ["unreadable", "too shallow"]) {
+    test(`Loro: a snapshot that is ${name} is replaced by the client's history`, async (t) => {
+      const [stream, full, early] = [await create(), new LoroDoc(), new LoroDoc()]
+      const updates = updatesOf(LORO, "a", "b", "c")
+      const offset = await stream.append(updates)
+      full.importBatch(updates)
+      early.import(updates[0])
+      type(LORO, early, "x")
+      await stream.append([LORO.saveAsUpdate(early)])
+      const ada = await joinLoaded(t, LORO, stream)
+      const shallow = full.export({ mode: "shallow-snapshot", frontiers: full.frontiers() })
+      await stream.publishSnapshot(offset, name === "unreadable" ? Uint8Array.of(255) : shallow)
+      await ada.log.publish()
+      const ben = await joinLoaded(t, LORO, stream)
+      assert.deepEqual([ben.text(), ben.text().length, ben.errors], [ada.text(), 4, []])
+    })
+  }
 })
 
 describe("short jobs", () => {

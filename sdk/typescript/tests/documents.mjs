@@ -1,8 +1,8 @@
 // What the tests of shared documents need: one interface for three kinds of state, and a proxy.
 
 import { Headwater, openSharedLog } from "headwater-client"
-import { syncLoroDoc } from "headwater-client/loro"
-import { syncYDoc } from "headwater-client/yjs"
+import { editLoroDoc, syncLoroDoc } from "headwater-client/loro"
+import { editYDoc, syncYDoc } from "headwater-client/yjs"
 import { LoroDoc, LoroMap } from "loro-crdt"
 import * as Y from "yjs"
 import { drop, openProxy, refuse, through } from "../../scenarios/tests/proxy.mjs"
@@ -12,6 +12,7 @@ export const YJS = {
   name: "Yjs",
   create: () => new Y.Doc(),
   sync: syncYDoc,
+  editStored: editYDoc,
   text: (doc) => doc.getText("text").toString(),
   edit: (doc, change) => doc.transact(() => change(doc.getText("text"), doc.getMap("map"))),
   state: (doc) => [doc.getText("text").toString(), doc.getMap("map").toJSON()],
@@ -25,6 +26,7 @@ export const LORO = {
   name: "Loro",
   create: () => new LoroDoc(),
   sync: syncLoroDoc,
+  editStored: (...args) => editLoroDoc(LoroDoc, ...args),
   text: (doc) => doc.getText("text").toString(),
   edit(doc, change) {
     change(doc.getText("text"), doc.getMap("map"))

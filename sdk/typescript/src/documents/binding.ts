@@ -12,7 +12,13 @@ export interface Binding<T> {
    * backlog before it had loaded calls it for the comparison: the state must not change then.
    */
   merge(batch: Batch<T>): void
-  makeSnapshot(): Uint8Array
+  /**
+   * Whether the state keeps deleted content. Its snapshots then build on the stream's, so that they
+   * do not bring back what somebody has erased there.
+   */
+  buildsOnSnapshot?: boolean
+  /** With `buildsOnSnapshot`, `base` is the stream's snapshot, unless the state has loaded that. */
+  makeSnapshot(base?: Uint8Array): Uint8Array
   /** Pending updates to append again: those that only the snapshot has, or that it lacks. */
   appendBeforeSnapshot?(): T[]
   onSend?(update: T): void
@@ -28,6 +34,6 @@ export interface Binding<T> {
   commit?(): void
   /** Reports local edits after the log has closed, until the returned function is called. */
   watchEdits?(onEdit: () => void): () => void
-  /** Called when a closed log has sent its last update. */
+  /** Called when a closed log has sent its last update, and can publish no more. */
   free?(): void
 }

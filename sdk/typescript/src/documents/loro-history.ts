@@ -12,9 +12,9 @@ export class LoroHistory {
   /** Updates that wait for a dependency, by their bytes. `export` leaves them out. */
   readonly #leftOut = new Map<string, { update: Uint8Array; ids: Ranges }>()
 
-  /** Takes the class from `like`, because each build of Loro has its own WebAssembly instance. */
-  constructor(like: LoroDoc) {
-    this.#create = () => new (like.constructor as typeof LoroDoc)()
+  /** Takes the application's class, because each build of Loro has its own WebAssembly instance. */
+  constructor(Doc: typeof LoroDoc) {
+    this.#create = () => new Doc()
     this.#doc = this.#create()
   }
 
@@ -40,13 +40,32 @@ export class LoroHistory {
     return idsOfImport(this.#import(update))
   }
 
-  makeSnapshot(): Uint8Array {
-    return this.#doc.export({ mode: "snapshot" })
+  /** Takes the operations that `base` has from there, where their content may be erased. */
+  makeSnapshot(base?: Uint8Array): Uint8Array {
+    return (base && this.#continue(base)) ?? this.#doc.export({ mode: "snapshot" })
+  }
+
+  /** Returns nothing if `base` is unreadable, or too shallow for this history's other edits. */
+  #continue(base: Uint8Array): Uint8Array | undefined {
+    const doc = this.#create()
+    try {
+      doc.import(base)
+      doc.import(this.#updateSince(doc))
+      const isComplete = this.ids.without(idsBefore(doc.oplogVersion())).isEmpty
+      return isComplete ? doc.export({ mode: "snapshot" }) : undefined
+    } catch {
+      return undefined
+    } finally {
+      doc.free()
+    }
   }
 
   /** What `doc` lacks. Nothing if it is empty or this history is shallow: that takes a snapshot. */
   updateFor(doc: LoroDoc): Uint8Array | undefined {
-    if (doc.opCount() === 0 || this.isShallow) return undefined
+    return doc.opCount() === 0 || this.isShallow ? undefined : this.#updateSince(doc)
+  }
+
+  #updateSince(doc: LoroDoc): Uint8Array {
     const from = doc.oplogVersion()
     const update = this.#doc.export({ mode: "update", from })
     from.free()
@@ -74,6 +93,12 @@ export class LoroHistory {
     for (const [key, { ids }] of this.#leftOut) {
       if (ids.without(imported).isEmpty) this.#leftOut.delete(key)
     }
+  }
+
+  /** Hands over the document, with the newest state, for editing. */
+  attach(): LoroDoc {
+    this.#doc.attach()
+    return this.#doc
   }
 
   free(): void {
@@ -108,4 +133,9 @@ function idsOfSpans(spans: ImportStatus["pending"]): Ranges {
   const ids = new Ranges()
   for (const [peer, { start, end }] of spans ?? []) ids.add(peer, start, end)
   return ids
+}
+
+/** Loro throws strings. */
+export function toError(thrown: unknown): Error {
+  return thrown instanceof Error ? thrown : new Error(String(thrown))
 }

@@ -99,6 +99,8 @@ export class SharedLog<T> {
   readonly #snapshots: Snapshots<T>
   readonly #writer: Writer<T>
   readonly #closed = childController()
+  /** Outlasts `#closed` if only the stream is closed, because that still takes snapshots. */
+  readonly #publishing = childController()
   /** Can outlast `#closed`, to compare a backlog with the stream. */
   readonly #reading = childController()
   readonly #following: Promise<void>
@@ -257,9 +259,14 @@ export class SharedLog<T> {
     if (this.unsent > 0) throw failure ?? this.signal.reason
   }
 
-  /** Publishes a snapshot, unless the stream has one that is as new. */
-  publish(): Promise<void> {
-    return this.#snapshots.publish()
+  /**
+   * Publishes a snapshot, unless the stream has one that is as new. It also works if the stream is
+   * closed, but not after `close`.
+   */
+  async publish(): Promise<void> {
+    // A log whose stream is closed no longer listens to the application's signal by itself.
+    const stopListening = onAbort(this.#options.signal, () => this.close())
+    await this.#snapshots.publish(this.#publishing.signal).finally(stopListening)
   }
 
   /**
@@ -269,12 +276,14 @@ export class SharedLog<T> {
   close(): void {
     this.#stopWatchingEdits()
     if (!this.signal.aborted) this.#binding.commit?.()
+    this.#publishing.abort()
     this.#end()
   }
 
   /** @internal Reports the error, and closes the log. */
   fail(error: unknown): void {
     this.report(error)
+    if (!this.signal.aborted) this.#publishing.abort(error)
     this.#end({ error })
   }
 
@@ -327,7 +336,8 @@ export class SharedLog<T> {
         if (!signal.aborted) throw error
       })
     }
-    const options = { bootstrap: true, skipGaps, signal, onState }
+    const { onBootstrap } = this.#snapshots
+    const options = { bootstrap: true, skipGaps, signal, onState, onBootstrap }
     const batches = this.#stream.follow(options)
     for await (const batch of joinFirstLoad(batches, this.#binding)) {
       this.#incarnation = batch.incarnation ?? this.#incarnation
@@ -392,7 +402,7 @@ export class SharedLog<T> {
     this.#reading.abort()
     await this.#writer.close({ timeoutMs: Math.max(deadline - performance.now(), 0) }).catch(keep)
     for (const remove of this.#removeListeners) remove()
-    this.#binding.free?.()
+    onAbort(this.#publishing.signal, () => this.#binding.free?.())
     if (hasFailed || isEphemeral || failure === undefined) return undefined
     if (this.#hasNeededUpdates) this.#callOnError(failure)
     return failure

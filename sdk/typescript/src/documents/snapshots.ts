@@ -13,8 +13,8 @@
  * already due when a client loads the stream, that client publishes one with its first update.
  */
 
-import { type Codec, formatOffset } from "../codec.js"
-import { hasStatus, ignore } from "../errors.js"
+import type { Codec } from "../codec.js"
+import { HeadwaterError, hasCode, hasStatus, ignore } from "../errors.js"
 import { isTemporary } from "../http/retry.js"
 import type { Batch } from "../read/reader.js"
 import { childController, unlessAborted } from "../signals.js"
@@ -26,6 +26,7 @@ import type { SharedLogOptions } from "./options.js"
 import type { Range } from "./ranges.js"
 import { bytesOf, sizeOf } from "./sizes.js"
 import type { SkippedUpdates } from "./skipped-updates.js"
+import { digestIn, SnapshotRequests, type Visible } from "./snapshot-requests.js"
 
 const EVERY_BYTES = 256 << 10
 /** Without `snapshotEvery`, a snapshot is at most this many times as large as its new updates. */
@@ -39,15 +40,33 @@ const SPREAD = 2
 const MAX_FIRST_PUBLISH_MS = 60_000
 /** From this size on, a job asks whether it may publish before it uploads. */
 const ASK_FIRST_BYTES = 16 << 10
-const BEYOND_ANY_TAIL = Number.MAX_SAFE_INTEGER
+/** How often `publish` begins, if other clients keep replacing the snapshot that it builds on. */
+const MAX_ATTEMPTS = 10
 
 /** What the snapshots need from their log. */
 interface Log<T> {
   readonly signal: AbortSignal
   readonly skipped: SkippedUpdates<T>
+  readonly unsent: number
   offer(update: T): void
   flushUpdates(): Promise<void>
   report(error: unknown): void
+}
+
+/** The bytes of updates after a snapshot of this size that make the next one due. */
+export function bytesUntilDue(snapshotBytes: number, { snapshotEvery }: SharedLogOptions): number {
+  const minBytes = Math.max(snapshotEvery ?? EVERY_BYTES, 1)
+  const maxSizeRatio = snapshotEvery === undefined ? MAX_SIZE_RATIO : Infinity
+  return snapshotThreshold(snapshotBytes, { minBytes, maxSizeRatio })
+}
+
+/** Not for `onError`, since a job whose edits are stored has succeeded. */
+export function warnOfNoSnapshot<T>({ endpoint }: Stream<T>, error: unknown): void {
+  const remedy = hasStatus(error, 403)
+    ? ' Allow the action "snapshot", or "publish" with keep: "all", or set snapshotEvery: Infinity.'
+    : ""
+  const { encoded } = endpoint.path
+  console.warn(`headwater: ${encoded} was not compacted by a snapshot (${error}).${remedy}`)
 }
 
 export class Snapshots<T> {
@@ -58,12 +77,17 @@ export class Snapshots<T> {
   readonly #options: SharedLogOptions
   readonly #every: number
   readonly #stream: Stream<T>
+  readonly #requests: SnapshotRequests<T>
   /** Set once the log writes. */
   #codec?: Codec<T>
   /** The replica has all updates before it. */
   #offset = "0"
   /** The offset of the stream's snapshot, as last seen. */
   #previous: string | null = null
+  /** The digest of the snapshot that is about to be merged. */
+  #arrivingDigest?: string
+  #loadedDigest?: string
+  #writtenDigest?: string
   #size = 0
   /** No snapshot is due before this offset. */
   #notBefore = 0
@@ -85,9 +109,10 @@ export class Snapshots<T> {
   constructor(log: Log<T>, stream: Stream<T>, binding: Binding<T>, options: SharedLogOptions) {
     this.#log = log
     this.#stream = stream
+    this.#requests = new SnapshotRequests(stream.endpoint)
     this.#binding = binding
     this.#options = options
-    this.#every = Math.max(options.snapshotEvery ?? EVERY_BYTES, 1)
+    this.#every = bytesUntilDue(0, options)
     log.signal.addEventListener("abort", () => this.#stopWaiting())
   }
 
@@ -101,10 +126,15 @@ export class Snapshots<T> {
     this.#beginFirstPublish()
   }
 
+  readonly onBootstrap = (headers: Headers): void => {
+    this.#arrivingDigest = digestIn(headers)
+  }
+
   /** Called when the replica has merged the batch. */
   onBatch({ snapshot, messages, offset, upToDate }: Batch<T>): void {
     this.#offset = offset
     if (snapshot) this.#size = snapshot.length
+    if (snapshot?.length) this.#loadedDigest = this.#arrivingDigest
     this.#findOwn(messages)
     if (!this.#hasLoaded) this.#loadedBytes += sizeOf(messages)
     this.#hasLoaded ||= upToDate
@@ -112,11 +142,25 @@ export class Snapshots<T> {
     if (upToDate) void this.#publishIfDue()
   }
 
-  async publish(): Promise<void> {
+  async publish(signal: AbortSignal): Promise<void> {
     // A log that has loaded nothing has nothing to publish, even after it has closed.
     if (Number(this.#offset) === 0) return
-    await this.#readHead()
-    if (this.#uncovered > 0) await this.#publish(() => true)
+    for (let attempt = 1; ; attempt++) {
+      const visible = await this.#readHead(signal)
+      if (this.#uncovered <= 0) return this.#discardBefore(visible, signal)
+      try {
+        return await this.#publish(visible, () => true, signal)
+      } catch (error) {
+        if (!hasCode(error, "PRECONDITION_FAILED") || attempt === MAX_ATTEMPTS) throw error
+      }
+    }
+  }
+
+  /** The history is the only way to repair a snapshot that turns out to be unreadable. */
+  async #discardBefore({ offset, digest }: Visible, signal: AbortSignal): Promise<void> {
+    const isKnown = digest && [this.#loadedDigest, this.#writtenDigest].includes(digest)
+    if (this.#options.keep !== "none" || !offset || !isKnown) return
+    await this.#stream.retain(offset, { signal }).catch(ignore("RETENTION_BACKWARDS"))
   }
 
   get #uncovered(): number {
@@ -164,7 +208,7 @@ export class Snapshots<T> {
     this.#isRunning = true
     this.firstPublish = this.#publishFirst(timeout.signal)
       // The updates do not depend on it. A log that stays open tries again, and reports a failure.
-      .catch((error) => this.#warn(error))
+      .catch((error) => warnOfNoSnapshot(this.#stream, error))
       .then(() => {
         clearTimeout(timer)
         this.#isRunning = false
@@ -174,35 +218,21 @@ export class Snapshots<T> {
 
   /** Makes the snapshot at once, because the application can close the log and free its state. */
   async #publishFirst(signal: AbortSignal): Promise<void> {
+    this.#log.signal.throwIfAborted()
     const offset = this.#offset
+    const base = this.#loadedDigest
     const snapshot = this.#make((leftOut) => this.#loadedBytes >= this.#neededBytes(leftOut))
     if (!snapshot) return
-    await this.#readHead(signal)
-    if (Number(offset) - Number(this.#previous) < this.#neededBytes(0)) return
-    if (snapshot.length >= ASK_FIRST_BYTES) await this.#requirePermission(signal)
-    await this.#upload(offset, snapshot, signal)
-  }
-
-  /** The server checks the credential first, and then refuses this offset, so nothing changes. */
-  async #requirePermission(signal: AbortSignal): Promise<void> {
-    try {
-      await this.#stream.publishSnapshot(formatOffset(BEYOND_ANY_TAIL), new Uint8Array(), {
-        signal,
+    const visible = await this.#readHead(signal)
+    if (Number(offset) - Number(visible.offset) < this.#neededBytes(0)) return
+    if (this.#binding.buildsOnSnapshot && visible.offset && visible.digest !== base) return
+    if (snapshot.length >= ASK_FIRST_BYTES) {
+      await this.#requests.requirePermission(signal).catch((error) => {
+        this.#refusal = error
+        throw error
       })
-    } catch (error) {
-      if (!hasStatus(error, 403)) return
-      this.#refusal = error
-      throw error
     }
-  }
-
-  /** Not for `onError`, since a job whose edits are stored has succeeded. */
-  #warn(error: unknown): void {
-    const remedy = hasStatus(error, 403)
-      ? ' Allow the action "snapshot", or "publish" with keep: "all", or set snapshotEvery: Infinity.'
-      : ""
-    const { encoded } = this.#stream.endpoint.path
-    console.warn(`headwater: ${encoded} was not compacted by a snapshot (${error}).${remedy}`)
+    await this.#upload(offset, snapshot, visible, signal).catch(ignore("PRECONDITION_FAILED"))
   }
 
   async #publishIfDue() {
@@ -212,11 +242,11 @@ export class Snapshots<T> {
       // While it waits, a client looks again after its own updates: one can hold a newer mark.
       while (this.#isDue && (this.#timer === undefined || this.#isOverdue || this.#hasWritten)) {
         this.#hasWritten = false
-        await this.#readHead()
+        const visible = await this.#readHead()
         if (!this.#isDue) break
         if (!this.#isOverdue && !this.#wroteMark) this.#wait()
         else if (this.#refusal) throw this.#refusal
-        else await this.#publish(this.#isWorthUploading)
+        else await this.#publish(visible, this.#isWorthUploading).catch(this.#onLostRace)
       }
     } catch (error) {
       this.#stopWaiting()
@@ -227,6 +257,12 @@ export class Snapshots<T> {
       }
     }
     this.#isRunning = false
+  }
+
+  /** The next batch leads to another look at the stream. */
+  readonly #onLostRace = (error: unknown) => {
+    if (!hasCode(error, "PRECONDITION_FAILED")) throw error
+    this.#notBefore = Number(this.#offset) + 1
   }
 
   #wait() {
@@ -244,19 +280,17 @@ export class Snapshots<T> {
     this.#isOverdue = false
   }
 
-  async #readHead(signal = this.#log.signal) {
-    const { snapshotOffset, snapshotIsPlaceholder } = await this.#stream.head({ signal })
+  async #readHead(signal = this.#log.signal): Promise<Visible> {
     // The replica has all updates before its offset, so its snapshot may replace a placeholder.
-    const previous = snapshotIsPlaceholder || Number(snapshotOffset) === 0 ? null : snapshotOffset
-    if (previous !== this.#previous) this.#stopWaiting()
-    this.#previous = previous
+    const visible = await this.#requests.head(signal)
+    if (visible.offset !== this.#previous) this.#stopWaiting()
+    this.#previous = visible.offset
+    return visible
   }
 
   #neededBytes(leftOutBytes: number): number {
-    const maxSizeRatio = this.#options.snapshotEvery === undefined ? MAX_SIZE_RATIO : Infinity
-    const threshold = snapshotThreshold(this.#size, { minBytes: this.#every, maxSizeRatio })
     // Updates that are appended again must not make the next snapshot due by themselves.
-    return threshold + 2 * leftOutBytes
+    return bytesUntilDue(this.#size, this.#options) + 2 * leftOutBytes
   }
 
   readonly #isWorthUploading = (leftOutBytes: number) => {
@@ -265,32 +299,46 @@ export class Snapshots<T> {
     return this.#uncovered >= needed
   }
 
-  async #publish(isWanted: (leftOutBytes: number) => boolean) {
-    const snapshot = this.#make(isWanted)
-    if (snapshot) await this.#upload(this.#offset, snapshot, this.#log.signal)
+  async #publish(
+    visible: Visible,
+    isWanted: (leftOutBytes: number) => boolean,
+    signal = this.#log.signal,
+  ) {
+    const needsBase = this.#binding.buildsOnSnapshot && visible.offset
+    const base = needsBase ? await this.#requests.download(signal) : undefined
+    signal.throwIfAborted()
+    const snapshot = this.#make(isWanted, base)
+    if (snapshot) await this.#upload(this.#offset, snapshot, visible, signal)
   }
 
-  #make(isWanted: (leftOutBytes: number) => boolean): Uint8Array | undefined {
-    this.#log.signal.throwIfAborted()
+  #make(isWanted: (leftOutBytes: number) => boolean, base?: Uint8Array): Uint8Array | undefined {
     this.#stopWaiting()
     const skipped = this.#log.skipped.all()
-    const snapshot = this.#binding.makeSnapshot()
+    const snapshot = this.#binding.makeSnapshot(base)
     const appended = [...skipped, ...(this.#binding.appendBeforeSnapshot?.() ?? [])]
+    if (this.#log.signal.aborted && appended.length + this.#log.unsent > 0) {
+      const detail = "the snapshot needs updates that are unsent, skipped or incomplete"
+      throw new HeadwaterError(409, "STREAM_CLOSED", `${detail}, and the stream takes no more`)
+    }
     this.#size = snapshot.length
     if (!isWanted(sizeOf(appended))) return undefined
     for (const update of appended) this.#log.offer(update)
     return snapshot
   }
 
-  async #upload(offset: string, snapshot: Uint8Array, signal: AbortSignal): Promise<void> {
-    const previous = this.#previous
+  /** Throws `PRECONDITION_FAILED` if the snapshot builds on `previous`, and that was replaced. */
+  async #upload(offset: string, snapshot: Uint8Array, previous: Visible, signal: AbortSignal) {
     // The snapshot contains unsent updates. It may be published only once the stream has them.
     await unlessAborted(this.#log.flushUpdates(), signal)
-    const boundary = { all: null, previous, none: offset }[this.#options.keep ?? "previous"]
-    await this.#stream
-      .publishSnapshot(offset, snapshot, { signal })
-      .then(() => (boundary ? this.#stream.retain(boundary, { signal }) : undefined))
-      .catch(ignore("SNAPSHOT_STALE", "SNAPSHOT_CONFLICT", "RETENTION_BACKWARDS"))
+    const { keep = "previous" } = this.#options
+    const boundary = { all: null, previous: previous.offset, none: offset }[keep]
+    const replaced = this.#binding.buildsOnSnapshot ? previous.digest : undefined
+    try {
+      this.#writtenDigest = await this.#requests.upload(offset, snapshot, signal, replaced)
+      if (boundary) await this.#stream.retain(boundary, { signal })
+    } catch (error) {
+      if (!hasCode(error, "SNAPSHOT_STALE", "SNAPSHOT_CONFLICT", "RETENTION_BACKWARDS")) throw error
+    }
     this.#previous = offset
   }
 }
