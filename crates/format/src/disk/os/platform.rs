@@ -69,7 +69,9 @@ pub(super) trait Platform: Sync {
     fn space(&self, path: &Path) -> Result<Space> {
         let found = statvfs(path)?;
         let bytes = |blocks: u64| blocks.saturating_mul(found.f_frsize);
-        Ok(Space { capacity: bytes(found.f_blocks), available: bytes(found.f_bavail) })
+        // As in `df`, the blocks that the file system reserves count neither as used nor as free.
+        let usable = found.f_blocks.saturating_sub(found.f_bfree.saturating_sub(found.f_bavail));
+        Ok(Space { capacity: bytes(usable), available: bytes(found.f_bavail) })
     }
 
     /// Makes the names in `dir` durable where `File::sync_all` is not supported for it. `sync`
