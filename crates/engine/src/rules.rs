@@ -1,6 +1,8 @@
 //! Applies retention rules, in bounded steps of the maintenance thread. A stream is checked shortly
 //! after each change, and whenever more of its messages reach an age of its rule.
 
+mod default_waits;
+
 use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
 
@@ -13,6 +15,7 @@ use headwater_core::values::WaitsFor;
 use headwater_storage::Error;
 use parking_lot::Mutex;
 
+use self::default_waits::DefaultWaits;
 use super::changes::ChangeSet;
 use super::clock::NodeClock;
 use super::shards::Shards;
@@ -42,6 +45,9 @@ const STEP_MS_MAX: u64 = 200;
 /// prevent.
 const FULL_PERCENT: u128 = 80;
 
+/// How often the disk and the quotas are compared with that percentage, in milliseconds.
+const LOOK_AT_SPACE_MS: u64 = 500;
+
 /// Applies the retention rules of all streams.
 pub struct Rules {
     shards: Arc<Shards>,
@@ -63,6 +69,9 @@ struct Checks {
     prepared: VecDeque<RuleCheck>,
     /// The streams whose rule waits for a snapshot, and for a subscription, each since when.
     waiting: [HashMap<StreamId, NodeTime>; 2],
+    default_waits: DefaultWaits,
+    /// When to look next whether the streams of `default_waits` lack space.
+    next_look_at_space: Option<NodeTime>,
     snapshot_grace_ms: u64,
 }
 
@@ -75,6 +84,7 @@ impl Checks {
     fn note_wait(&mut self, id: StreamId, waits_for: Option<&WaitsFor>, now: NodeTime) {
         let [for_snapshot, for_subscription] = &mut self.waiting;
         let since = for_snapshot.remove(&id).or(for_subscription.remove(&id)).unwrap_or(now);
+        self.default_waits.remove(id);
         match waits_for {
             None | Some(WaitsFor::SnapshotGrace) => {}
             Some(WaitsFor::Snapshot) => drop(for_snapshot.insert(id, since)),
@@ -138,12 +148,36 @@ impl Rules {
         if self.clock.now().is_paused {
             return false;
         }
+        self.end_waits_without_space();
         let prepared = (0..STREAMS_A_STEP).take_while(|_| self.prepare_check()).count();
         let until = self.clock.now().node.plus(STEP_MS_MAX);
         let checked = (0..STREAMS_A_STEP)
             .take_while(|at| (*at == 0 || self.clock.now().node < until) && self.run_check())
             .count();
         prepared + checked > 0
+    }
+
+    /// Schedules the checks of the streams whose default wait has to end for a lack of space. Other
+    /// streams can take that space, and a stream that has waited for long is rarely checked.
+    fn end_waits_without_space(&self) {
+        let now = self.clock.now().node;
+        let buckets = {
+            let mut checks = self.checks.lock();
+            if checks.next_look_at_space.is_some_and(|at| now < at) {
+                return;
+            }
+            checks.next_look_at_space = Some(now.plus(LOOK_AT_SPACE_MS));
+            checks.default_waits.buckets()
+        };
+        let is_disk_full = !buckets.is_empty() && self.is_disk_nearly_full();
+        for bucket in buckets {
+            if is_disk_full || self.is_quota_nearly_full(bucket.as_str()) {
+                let mut checks = self.checks.lock();
+                for id in checks.default_waits.take(&bucket) {
+                    checks.schedule(id, now);
+                }
+            }
+        }
     }
 
     /// Copies the state of a stream whose timer is due. Returns false if there is none.
@@ -187,6 +221,11 @@ impl Rules {
             }
             Ok(RuleVerdict { waits_for, next_check, .. }) => {
                 checks.note_wait(id, waits_for.as_ref(), now);
+                if matches!(waits_for, Some(WaitsFor::Subscription(_)))
+                    && check.rule.max_unacked_age.is_none()
+                {
+                    checks.default_waits.insert(id, check.metadata.name.bucket());
+                }
                 state.note_rule_wait(id, waits_for);
                 if let Some(at) = next_check {
                     checks.schedule(id, at.max(now.plus(CHECK_DELAY_MS)));
@@ -218,19 +257,24 @@ impl Rules {
     ) -> Option<SlowestCursor> {
         rule.max_unacked_age.or(rule.default_wait())?;
         let slowest = self.subscriptions.slowest(metadata.id)?;
-        let may_wait =
-            rule.max_unacked_age.is_some() || !self.lacks_space(metadata.name.bucket_str());
-        may_wait.then_some(slowest)
+        let lacks_space =
+            || self.is_disk_nearly_full() || self.is_quota_nearly_full(metadata.name.bucket_str());
+        (rule.max_unacked_age.is_some() || !lacks_space()).then_some(slowest)
     }
 
-    /// Whether the disk or the quota of a bucket has reached [`FULL_PERCENT`].
-    fn lacks_space(&self, bucket: &str) -> bool {
+    fn is_disk_nearly_full(&self) -> bool {
         let store = &self.log.store;
         let disk = store.disk_bytes().ok().zip(store.available().ok());
-        let disk = disk.map(|(size, free)| (size.saturating_sub(free), size));
-        let mut spaces = disk.into_iter().chain(self.usage.bytes_and_limit(bucket));
-        spaces.any(|(used, size)| u128::from(used) * 100 >= u128::from(size) * FULL_PERCENT)
+        disk.is_some_and(|(size, free)| is_nearly_full(size.saturating_sub(free), size))
     }
+
+    fn is_quota_nearly_full(&self, bucket: &str) -> bool {
+        self.usage.bytes_and_limit(bucket).is_some_and(|(used, size)| is_nearly_full(used, size))
+    }
+}
+
+fn is_nearly_full(used: u64, size: u64) -> bool {
+    u128::from(used) * 100 >= u128::from(size) * FULL_PERCENT
 }
 
 struct StoredStream<'a> {

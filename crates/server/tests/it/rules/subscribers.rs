@@ -60,6 +60,15 @@ fn only_the_default_wait_ends_in_a_bucket_that_is_nearly_full() {
 }
 
 #[test]
+fn a_long_default_wait_ends_within_a_second_when_another_stream_fills_the_quota() {
+    let log = subscribed("max-messages=1", &["a", "b", "c"]);
+    log.server.send(put("/-/limits/demo").json(r#"{"max_bytes":100}"#)).expect(200);
+    log.after(0).after(30 * MINUTE).keeps("abc");
+    log.server.create("/demo/other", "text/plain", "x".repeat(80));
+    log.after(SECOND).keeps("c").waits_for(None);
+}
+
+#[test]
 fn the_boundary_follows_the_slowest_subscription_that_links_the_stream() {
     let log = subscribed("max-messages=1, max-unacked-age=7d", &[]);
     let mail = Subscription("/-/subscriptions/demo/e%20mail");
