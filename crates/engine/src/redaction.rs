@@ -5,22 +5,31 @@
 //! ```
 
 use std::collections::BTreeSet;
+use std::mem::{replace, take};
 use std::ops::Range;
 
 use headwater_core::command::{Receipt, TypedCommand};
-use headwater_core::ids::{BlobId, Boundary, Incarnation, Offset, Record, StreamName};
+use headwater_core::ids::{BlobId, Incarnation, Offset, Record, StreamName};
 use headwater_core::invalid::Invalid;
 use headwater_core::refusal::{RedactionRefusal, Refusal};
 use headwater_core::state::Digest;
 use headwater_core::stream::read::StreamMetadata;
 use headwater_core::stream::redact::{Redact, check_ranges};
 use headwater_format::manifest::Features;
-use headwater_storage::Error;
+use headwater_storage::{Chunk, Error};
 
 use crate::{
     Engine, EngineError, Outcome, PendingOutcome, Recording, SnapshotUpload, SubmitOptions,
     UploadedSnapshot,
 };
+
+/// The check reads all messages between two ranges that are at most this far apart. Looking up a
+/// message takes time for each earlier one of its append, so a lookup for each range would be
+/// quadratic.
+const GAP_BYTES_MAX: u64 = 256 << 10;
+
+/// Reserves memory for a message of this length, in place of the previous one.
+type Reserve<'a> = &'a mut dyn FnMut(usize) -> Result<(), Refusal>;
 
 /// A redaction whose ranges are valid.
 pub struct Redaction {
@@ -30,13 +39,14 @@ pub struct Redaction {
 }
 
 impl Engine {
-    /// Checks ranges against the messages of a stream, whose metadata are durable. It reads one
-    /// message at a time from the disk.
+    /// Checks ranges against the messages of a stream, whose metadata are durable. It keeps one
+    /// message at a time in memory, and first passes its length to `reserve`, which may refuse.
     pub fn check_redaction(
         &self,
         stream: &StreamMetadata,
         ranges: &[Range<Offset>],
         keep_snapshots: &[Digest],
+        reserve: Reserve<'_>,
     ) -> Result<Result<Redaction, Refusal>, Error> {
         if let Err(refusal) = stream.check_redactable(ranges) {
             return Ok(Err(refusal));
@@ -44,18 +54,10 @@ impl Engine {
         let mut sorted = ranges.to_vec();
         sorted.sort_unstable_by_key(|range| range.start);
         let mut rest = &sorted[..];
-        while let Some(first) = rest.first() {
-            let (start, message) = self.message_at(stream, first.start)?;
-            let end = start.plus(message.len() as u64);
-            let inside;
-            (inside, rest) = rest.split_at(rest.partition_point(|it| it.start < end).max(1));
-            let position = |at: Offset| usize::try_from(at.since(start)).unwrap_or(usize::MAX);
-            let inside: Vec<_> =
-                inside.iter().map(|it| position(it.start)..position(it.end)).collect();
-            if let Err(Invalid { code, detail }) = check_ranges(&stream.content, &message, &inside)
-            {
-                let detail = format!("{detail}; that message begins at offset {}", start.0);
-                return Ok(Err(Invalid::new(code, detail).into()));
+        while !rest.is_empty() {
+            match self.check_nearby(stream, rest, reserve)? {
+                Ok(later) => rest = later,
+                Err(refusal) => return Ok(Err(refusal)),
             }
         }
         let command = Redact {
@@ -108,20 +110,66 @@ impl Engine {
         Ok(if command.is_allowed { Ok(()) } else { Err(RedactionRefusal::OlderNode.into()) })
     }
 
-    /// The start and the bytes of the message that has the byte at `offset`.
-    fn message_at(
+    /// Checks the first of the sorted ranges and those near it, in one read. Returns the others.
+    fn check_nearby<'a>(
         &self,
         stream: &StreamMetadata,
-        offset: Offset,
-    ) -> Result<(Offset, Vec<u8>), Error> {
-        let Boundary { offset: start, record } =
-            self.log.store.floor(stream.id, stream.lineage.as_deref(), offset)?;
-        let end = self.log.start_of(stream, Record(record.0 + 1))?;
-        let (mut reader, mut message) =
-            (self.log.range(stream, start, end).bytes_only(), Vec::new());
+        mut ranges: &'a [Range<Offset>],
+        reserve: Reserve<'_>,
+    ) -> Result<Result<&'a [Range<Offset>], Refusal>, Error> {
+        let mut runs = ranges.chunk_by(|one, next| next.start.since(one.start) <= GAP_BYTES_MAX);
+        let Some([first @ last] | [first, .., last]) = runs.next() else { return Ok(Ok(ranges)) };
+        let floor = |offset| self.log.store.floor(stream.id, stream.lineage.as_deref(), offset);
+        let mut start = floor(first.start)?.offset;
+        let to = self.log.start_of(stream, Record(floor(last.start)?.record.0 + 1))?;
+        let (mut reader, mut message) = (self.log.range(stream, start, to), Vec::new());
         while let Some(chunk) = reader.next()? {
-            message.extend_from_slice(&chunk.bytes);
+            for (piece, end) in pieces_of(&chunk) {
+                let (inside, later) = ranges.split_at(ranges.partition_point(|it| it.start < end));
+                if !inside.is_empty() {
+                    let len = usize::try_from(end.since(start)).unwrap_or(usize::MAX);
+                    if message.is_empty() {
+                        if let Err(refusal) = reserve(len) {
+                            return Ok(Err(refusal));
+                        }
+                        message.reserve_exact(len);
+                    }
+                    message.extend_from_slice(piece);
+                    if message.len() < len {
+                        continue;
+                    }
+                    if let Err(invalid) = check_message(stream, start, &take(&mut message), inside)
+                    {
+                        return Ok(Err(invalid.into()));
+                    }
+                }
+                (start, ranges) = (end, later);
+            }
         }
-        Ok((start, message))
+        Ok(Ok(ranges))
     }
+}
+
+/// The bytes that a chunk has of each message, and the offset at which that message ends.
+fn pieces_of(chunk: &Chunk) -> impl Iterator<Item = (&[u8], Offset)> {
+    let whole = chunk.ends.iter().map(|end| (*end as usize, 0));
+    let unfinished = (chunk.continues > 0).then_some((chunk.bytes.len(), chunk.continues));
+    let mut from = 0;
+    whole.chain(unfinished).map(move |(to, continues)| {
+        (&chunk.bytes[replace(&mut from, to)..to], chunk.offset.plus(to as u64 + continues))
+    })
+}
+
+/// Checks the ranges that begin in the message at `start`.
+fn check_message(
+    stream: &StreamMetadata,
+    start: Offset,
+    message: &[u8],
+    ranges: &[Range<Offset>],
+) -> Result<(), Invalid> {
+    let position = |at: Offset| usize::try_from(at.since(start)).unwrap_or(usize::MAX);
+    let ranges: Vec<_> = ranges.iter().map(|it| position(it.start)..position(it.end)).collect();
+    check_ranges(&stream.content, message, &ranges).map_err(|Invalid { code, detail }| {
+        Invalid::new(code, format!("{detail}; that message begins at offset {}", start.0))
+    })
 }

@@ -261,12 +261,13 @@ impl fmt::Display for Refusal {
             }
             Self::LoggedTooLarge { limit } => write!(
                 f,
-                "The request would write more than {limit} bytes, the memory for requests. A \
-                 change of attributes writes all attributes of its stream."
+                "The request needs more than {limit} bytes, the memory for requests. A change of \
+                 attributes writes all attributes of its stream, and a redaction reads a whole \
+                 message."
             ),
             Self::BodyMemoryFull { .. } => f.write_str(
                 "Requests in progress use all memory for bodies, or the bucket's share. This one \
-                 would write more than its body has.",
+                 needs more memory than its body has.",
             ),
             Self::MemoryFull { limit } => write!(
                 f,

@@ -59,3 +59,36 @@ fn a_patch_counts_all_attributes_and_a_fork_the_message_that_it_cuts() {
     server.send(cut.header("Stream-Fork-Sub-Offset", 19_000)).problem(413, "BODY_TOO_LARGE");
     server.send(fork).expect(201);
 }
+
+#[test]
+fn a_redaction_counts_the_messages_of_its_ranges_and_not_those_between_them() {
+    let mut server = server_with(KIB * KIB);
+    let (short, long) = ("a".repeat(100), "b".repeat(20_000));
+    server.text_stream("/demo/text", &[&short, &long, &short]);
+    server.restart_with(|config| config.body_bytes_in_flight_max = 8 * KIB);
+    let redact = |offsets: [u64; 2]| {
+        let ranges = offsets.map(|offset| json!({ "offset": offset, "length": 6 }));
+        server.send(post("/demo/text/redactions").json(json!({ "ranges": ranges }).to_string()))
+    };
+    let refused = redact([0, 100]).problem(413, "BODY_TOO_LARGE");
+    assert_eq!(refused.value()["limit_name"], "max-body-memory");
+    redact([0, 20_100]).expect(200);
+}
+
+#[test]
+fn a_redaction_checks_ranges_that_are_far_apart_in_messages_that_are_read_in_pieces() {
+    let mut server = server_with(64 * KIB * KIB);
+    let long = "a".repeat(700_000);
+    server.create("/demo/json", "application/json", json!([long, long, [1], long]).to_string());
+    server.restart_with(|_| ());
+    let redact = |offsets: &[u64]| {
+        let ranges: Vec<_> =
+            offsets.iter().map(|at| json!({ "offset": at, "length": 1 })).collect();
+        server.send(post("/demo/json/redactions").json(json!({ "ranges": ranges }).to_string()))
+    };
+    // Each long message takes 700,003 bytes with its quotes and its separator.
+    for outside in [0, 700_001, 700_003, 1_400_007, 2_100_011] {
+        redact(&[1, 690_000, 1_400_011, outside]).problem(400, "INVALID_REDACTION");
+    }
+    redact(&[1, 350_000, 700_000, 1_400_011, 2_100_010]).expect(200);
+}

@@ -37,7 +37,8 @@ pub(crate) fn gather(
             }
         }
         Command::Redact(redact) => {
-            let refusal = engine.check_redaction(metadata, redact.ranges.ranges(), &[])?.err();
+            let ranges = redact.ranges.ranges();
+            let refusal = engine.check_redaction(metadata, ranges, &[], &mut |_| Ok(()))?.err();
             assert_eq!(refusal, None, "the workload chooses valid ranges");
             engine.store().allow(Features::REDACTIONS)?;
         }

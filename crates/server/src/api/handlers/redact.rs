@@ -9,11 +9,12 @@ use headwater_core::invalid::{Invalid, code};
 use headwater_core::state::Digest;
 use headwater_core::wire::headers::Fields;
 use headwater_core::wire::path;
-use headwater_engine::{Outcome, Redaction, wait_for_disk};
+use headwater_engine::{LoggedBytes, Outcome, Redaction, wait_for_disk};
 use headwater_os::random;
 
-use crate::api::Call;
+use crate::api::{App, Call};
 use crate::common::blocking;
+use crate::common::limits::Tenant;
 use crate::http::bodies::SizeLimit;
 use crate::http::request::head::check_encoding;
 use crate::http::{Failure, HandlerResult, Reply, StreamRef};
@@ -42,7 +43,7 @@ pub(crate) async fn redact(
     stream_ref.incarnation = Some(stream);
     check_encoding(Fields::of(&head.headers))?;
     let request = parse(&app.bodies.take(body, BODY_MAX).await?.bytes)?;
-    let mut redaction = check(owner, &stream_ref, request).await?;
+    let mut redaction = check(owner, app, body.tenant(), &stream_ref, request).await?;
     for _ in 0..ATTEMPTS_MAX {
         let submit = || owner.engine.submit_redaction(&redaction, owner.recording(head));
         match wait_for_disk(submit).await?.wait().await? {
@@ -73,18 +74,29 @@ fn parse(body: &[u8]) -> Result<Request, Invalid> {
     Ok(Request { ranges: ranges.into_iter().map(range).collect(), keep_snapshots })
 }
 
-/// Checks the ranges against the messages of the stream.
+/// Checks the ranges against the messages of the stream. The message in memory counts like a body.
 async fn check(
     owner: &OwnerHandle,
+    app: &Arc<App>,
+    tenant: Tenant,
     stream_ref: &StreamRef,
     request: Request,
 ) -> Result<Redaction, Failure> {
     let request = Arc::new(request);
     for _ in 0..ATTEMPTS_MAX {
         let metadata = owner.handle.requested_or_redacted(stream_ref).await?;
-        let request = Arc::clone(&request);
+        let (app, request) = (Arc::clone(app), Arc::clone(&request));
         let checked = look_up(&owner.engine, &metadata, move |engine, metadata| {
-            engine.check_redaction(metadata, &request.ranges, &request.keep_snapshots).map(Some)
+            let mut share = None;
+            let mut reserve = |len| {
+                app.bodies.reserve_logged(
+                    &mut share,
+                    || tenant,
+                    LoggedBytes { queued: 0, group: len },
+                )
+            };
+            let Request { ranges, keep_snapshots } = &*request;
+            engine.check_redaction(metadata, ranges, keep_snapshots, &mut reserve).map(Some)
         });
         if let Some(checked) = owner.unless_outdated(&metadata, checked.await).await? {
             return Ok(checked?);

@@ -107,7 +107,8 @@ impl Process {
         let index = self.env().rng.lock().index(numbers.len());
         let start = Offset((index * MESSAGE_BYTES + NUMBER_BYTES) as u64);
         let range = start..start.plus(SECRET_BYTES as u64);
-        let check = || self.engine().check_redaction(&metadata, slice::from_ref(&range), &[]);
+        let ranges = slice::from_ref(&range);
+        let check = || self.engine().check_redaction(&metadata, ranges, &[], &mut |_| Ok(()));
         let checked = self.reading(check).inspect_err(|error| self.check_error(error)).ok()?;
         let Ok(redaction) = checked else { return self.fail(format!("{range:?} is refused")) };
         self.shared.seen.borrow_mut().redactions_sent.insert(numbers[index]);
