@@ -34,7 +34,7 @@ def on_loopback(text):
 
 
 (EXPORTS, OLD_NODES, HAPROXY, CREATE, NEW_NODES, SPLIT, STATUS, ROUTE, _HELM, SOURCE_EXPORTS,
- IMPORT, RECREATE, PAUSE, SWITCH) = commands(map(on_loopback, code_blocks(GUIDE, "sh")))
+ IMPORT, RECREATE, PAUSE, COPY_POOL, SWITCH) = commands(map(on_loopback, code_blocks(GUIDE, "sh")))
 
 
 def ask(method, path, body=None, port=SHARED, key=ROOT_KEY, via=LAST_HOP):
@@ -211,6 +211,11 @@ class SeveralClusters(Terminal):
         self.wait_for(B)
         acme = self.start_clients("/acme/orders")
         self.export(*SOURCE_EXPORTS)
+        pool, year_2120_ms = "/-/subscriptions/acme/jobs", 4_733_510_400_000
+        alarm = {"cursors": [{"stream": "orders", "offset": "now", "alarm_at_ms": year_2120_ms}]}
+        self.assertEqual(ask("PUT", pool, '{"type":"pool","pattern":"orders"}').status, 201)
+        self.assertEqual(ask("POST", f"{pool}/seek", json.dumps(alarm)).status, 204)
+        (old_link,) = json.loads(ask("GET", pool).body)["streams"]
         notes = self.run_block(IMPORT)
         self.assertRegex(notes, "limits of .*acme.* are not copied: max_streams=1000")
         self.assertRegex(notes, "API keys for .*acme.* are not copied")
@@ -221,7 +226,11 @@ class SeveralClusters(Terminal):
         # These appends reach the old cluster after the last copy, so none may be acknowledged.
         late[0].send(b"0")
         self.assertEqual(late[0].getresponse().status, 503)
+        self.run_block(COPY_POOL)
         self.run_block(SWITCH)
+        (link,) = json.loads(ask("GET", pool).body)["streams"]
+        self.assertEqual(link["acked_offset"], old_link["acked_offset"])
+        self.assertEqual(link["alarm_at_ms"], year_2120_ms)
         late[1].send(b"0")
         self.assertEqual(late[1].getresponse().status, 404)
         self.assert_nothing_is_lost(acme)

@@ -112,6 +112,7 @@ pub(crate) fn run(args: &Args, screen: Screen) -> Outcome {
         namespace: source_bucket.parse().unwrap_or(Namespace::Base),
         default_rule: settings.default_rule.clone(),
         subscriptions: Some(settings.subscriptions.clone()),
+        alarms: Vec::new(),
     };
     // An empty bucket has no stream from which the name of its copy would follow.
     let first = streams.first().map_or_else(|| format!("{key}/a"), |it| it.name.key().to_owned());

@@ -1,5 +1,6 @@
 //! `headwater subscription`: manages subscriptions (`protocol.md` §25).
 
+mod copy;
 mod create;
 mod distance;
 mod seek;
@@ -49,7 +50,8 @@ pub(crate) enum Verb {
     Retry(update::Patch),
     Skip(skip::Args),
     Seek(seek::Args),
-    /// Remove a subscription and its cursors.
+    Copy(copy::Args),
+    /// Remove a subscription with its cursors and alarms.
     ///
     /// A new pool of the same name processes all retained messages again, unless it has `--start
     /// now`. A new subscription of another type skips the pending messages.
@@ -59,7 +61,8 @@ pub(crate) enum Verb {
     /// oldest message.
     #[command(after_help = "Example:\n  headwater subscription link demo/mail refunds returns")]
     Link(Links),
-    /// Remove streams from a subscription. Streams that match its pattern stay linked.
+    /// Remove streams from a subscription. Streams that match its pattern stay linked; the
+    /// others lose their cursors and alarms.
     #[command(after_help = "Example:\n  headwater subscription unlink demo/mail refunds")]
     Unlink(Links),
     Claim(wake::Claim),
@@ -116,6 +119,7 @@ pub(crate) fn run(verb: Verb, screen: Screen) -> Outcome {
         Verb::Retry(patch) => patch.send(&retry, "retry", screen),
         Verb::Skip(args) => skip::run(&args, screen),
         Verb::Seek(args) => seek::run(&args, screen),
+        Verb::Copy(args) => copy::run(&args, screen),
         Verb::Rm(args) => remove(&args),
         Verb::Link(args) => link(&args),
         Verb::Unlink(args) => unlink(&args),
@@ -127,7 +131,7 @@ pub(crate) fn run(verb: Verb, screen: Screen) -> Outcome {
 }
 
 fn remove(Remove { yes, target }: &Remove) -> Outcome {
-    confirm::ask(&format!("remove {target} and its cursors?"), *yes)?;
+    confirm::ask(&format!("remove {target} with its cursors and alarms?"), *yes)?;
     // The server also accepts the removal of a missing subscription, which would hide a typo.
     if let Err(failure) = target.send(Method::GET, "?limit=1", None, "remove")
         && failure.is_missing()

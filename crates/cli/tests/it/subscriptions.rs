@@ -1,5 +1,6 @@
 //! `headwater subscription` against a real server.
 
+mod copy;
 mod operator;
 
 use std::io::{BufRead as _, BufReader, Write as _};

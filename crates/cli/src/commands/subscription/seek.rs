@@ -17,7 +17,7 @@ use crate::{confirm, parallel};
 ///
 /// It says how many messages that replays and skips, and asks for confirmation. A cursor that a
 /// worker moves before the answer is refused, so pause a busy subscription first. A seek ends the
-/// current wake, or in a pool the leases of these streams.
+/// current wake, or in a pool the leases of these streams. Their alarms stay.
 ///
 /// To skip only the message that blocks a stream, use `headwater subscription skip`.
 #[derive(Debug, clap::Args)]

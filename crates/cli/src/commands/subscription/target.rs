@@ -45,6 +45,10 @@ pub(super) enum Selection {
 const NEIGHBOURS_MAX: usize = 10;
 
 impl Target {
+    pub(super) fn new(namespace: Namespace, id: String, server: ServerArgs) -> Self {
+        Self { address: Address { namespace, id }, server }
+    }
+
     /// `headwater subscription VERB` for this subscription, which a user can paste into a shell.
     pub(super) fn command(&self, verb: &str) -> String {
         let Address { namespace, id } = &self.address;
@@ -82,6 +86,11 @@ impl Target {
         client
             .call(method, &(self.path() + suffix), format_args!("{verb} {self}"))
             .about(self.address.namespace.subject())
+    }
+
+    /// Its settings and its state, with at most one of its streams.
+    pub(super) fn summary(&self, client: &Client) -> Result<Value, Failure> {
+        self.call(client, Method::GET, "", "look at").query("limit", 1).send_with_retries()?.json()
     }
 
     /// The link of a stream that exists, as the server has sent it.

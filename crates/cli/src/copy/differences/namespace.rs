@@ -1,10 +1,14 @@
 //! Differences between the namespace of a source and that of its copy.
 
+use headwater_client::escape;
 use headwater_contract::member;
 
 use super::{Names, Summary};
+use crate::address::BaseUrl;
 use crate::client::selection::Namespace;
 use crate::client::{Client, bucket, retry};
+use crate::failure::hint::shell;
+use crate::text::printable;
 
 /// What a namespace has besides streams.
 pub(crate) struct NamespaceSettings {
@@ -12,6 +16,8 @@ pub(crate) struct NamespaceSettings {
     pub(crate) default_rule: Option<String>,
     /// Their ids. `None` if they cannot be listed, for example without the scope `subscribe`.
     pub(crate) subscriptions: Option<Vec<String>>,
+    /// The ids of the pools that have alarms, and how many.
+    pub(crate) alarms: Vec<(String, u64)>,
 }
 
 impl NamespaceSettings {
@@ -22,23 +28,40 @@ impl NamespaceSettings {
                 retry::repeatable(|| bucket::default_rule(client, name)).ok().flatten()
             }
         };
-        Self { default_rule, subscriptions: subscriptions(client, &namespace), namespace }
+        let (mut ids, mut alarms) = (Vec::new(), Vec::new());
+        let listing = namespace.subscriptions(client);
+        let listed = listing.each_page(member!(SubscriptionListing.subscriptions), |entries| {
+            for entry in entries {
+                let id = entry[member!(SubscriptionEntry.subscription_id)].as_str();
+                let count = entry[member!(SubscriptionEntry.alarms)].as_u64().filter(|it| *it > 0);
+                ids.extend(id.map(str::to_owned));
+                alarms.extend(id.map(str::to_owned).zip(count));
+            }
+            Ok(())
+        });
+        Self { namespace, default_rule, subscriptions: listed.ok().map(|_| ids), alarms }
     }
 }
 
-fn subscriptions(client: &Client, namespace: &Namespace) -> Option<Vec<String>> {
-    let mut ids = Vec::new();
-    let (listing, id) =
-        (namespace.subscriptions(client), member!(SubscriptionEntry.subscription_id));
-    let listed = listing.each_page(member!(SubscriptionListing.subscriptions), |entries| {
-        let page = entries.iter().filter_map(|entry| entry[id].as_str());
-        ids.extend(page.map(str::to_owned));
-        Ok(())
-    });
-    listed.ok().map(|_| ids)
-}
-
 impl Summary {
+    /// Names the alarms of an import's source, and the command that copies them. An import copies
+    /// none, because the alarms of a copy for testing would ring too.
+    pub(crate) fn note_alarms(&mut self, url: &BaseUrl, from: &NamespaceSettings, to: &Namespace) {
+        let NamespaceSettings { namespace, alarms, .. } = from;
+        let renamed = if namespace == to { String::new() } else { format!(" --as {to}") };
+        let path = namespace.to_string();
+        for (id, count) in alarms {
+            let source = url.join(&format!("/{}/{}", path.trim_start_matches('/'), escape(id)));
+            let noun = if *count == 1 { "alarm" } else { "alarms" };
+            self.notes.insert(format!(
+                "the pool {} has {count} {noun}; to move it here after the last import, run \
+                 `headwater subscription copy {}{renamed}`",
+                printable(id),
+                shell(&source)
+            ));
+        }
+    }
+
     /// Adds the differences between two namespaces. Other servers and plain files are `None`.
     pub(crate) fn compare(
         &mut self,
@@ -48,7 +71,7 @@ impl Summary {
         if let Some(NamespaceSettings { namespace, subscriptions, .. }) = source {
             let ids = subscriptions.as_deref().map_or(Some("cannot list them".to_owned()), list);
             self.notes.extend(ids.map(|ids| {
-                format!("the subscriptions of {namespace} and their cursors are not copied: {ids}")
+                format!("the subscriptions and alarms of {namespace} are not copied: {ids}")
             }));
         }
         if let Some(NamespaceSettings { namespace, subscriptions: Some(ids), .. }) = target {
