@@ -3,12 +3,12 @@
 use std::ops::Range;
 
 /// `text` without the password of any URL in it.
-pub(crate) fn redact_passwords(text: &str) -> String {
-    let redact = |word: &str| match password_in(word) {
+pub(crate) fn hide_passwords(text: &str) -> String {
+    let hide = |word: &str| match password_in(word) {
         Some(password) => [&word[..password.start], "REDACTED", &word[password.end..]].concat(),
         None => word.to_owned(),
     };
-    text.split_inclusive(char::is_whitespace).map(redact).collect()
+    text.split_inclusive(char::is_whitespace).map(hide).collect()
 }
 
 /// Errors quote URLs that are refused, so the password can have any character, and the scheme can
@@ -28,17 +28,17 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_password_is_redacted_and_a_name_with_an_at_sign_stays() {
+    fn a_password_is_hidden_and_a_name_with_an_at_sign_stays() {
         for (text, shown) in [
             ("value 'http://ada:a@b@host:1/x' for", "value 'http://ada:REDACTED@host:1/x' for"),
             ("redis://:a/b?@host", "redis://:REDACTED@host"),
             ("ada:secret@host", "ada:REDACTED@host"),
         ] {
-            assert_eq!(redact_passwords(text), shown);
+            assert_eq!(hide_passwords(text), shown);
         }
         for text in ["http://host:1/a@b", "http://[::1]/a@b", "demo/to:ada@host", r#"{"a":"b@c"}"#]
         {
-            assert_eq!(redact_passwords(text), text);
+            assert_eq!(hide_passwords(text), text);
         }
     }
 }

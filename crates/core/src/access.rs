@@ -8,9 +8,9 @@
 //! *:admin                    everything
 //! ```
 
+mod hidden_tokens;
 mod key_index;
 mod keys;
-mod redaction;
 mod scope;
 mod scope_list;
 mod template;
@@ -18,9 +18,9 @@ mod template;
 use derive_more::Display;
 
 use crate::ids::{BucketId, StreamName, WallTime};
+pub use hidden_tokens::{HIDDEN, TOKEN_PREFIXES, hide_tokens};
 pub use key_index::KeyIndex;
 pub use keys::{Key, KeyHash, KeyId};
-pub use redaction::{REDACTED, TOKEN_PREFIXES, redact_tokens};
 pub use scope::{BadScope, SCOPE_BYTES_MAX, SCOPES_MAX, Scope, Scopes};
 pub use scope_list::{NoScopeList, SCOPE_LIST_BYTES_MAX, ScopeList};
 pub use template::{Overlap, ScopeStreamTemplate, ScopeTemplate};

@@ -32,7 +32,7 @@ pub use api::handlers::store::describe_nodes;
 pub use common::certificates::{BadCertificate, acme, beside, check_certificate, self_signed};
 pub use common::{limits, text_file};
 pub use config::memory::MemoryPlan;
-pub use headwater_core::access::redact_tokens;
+pub use headwater_core::access::hide_tokens;
 pub use headwater_core::audit_log::escape_controls;
 pub use headwater_core::units;
 pub use headwater_core::wire::path::decode as decode_path;

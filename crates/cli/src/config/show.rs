@@ -6,7 +6,7 @@ use std::slice;
 use super::layers::{Layered, Layers, Origin};
 use super::lowered::Lowered;
 use crate::output::screen::{json_line, printable};
-use crate::passwords::redact_passwords;
+use crate::passwords::hide_passwords;
 
 /// One line per setting. Unset settings and secrets are comments, and so are the values in force.
 pub(crate) fn toml(layers: &Layers, lowered: &[Lowered], with_origin: bool) -> String {
@@ -52,7 +52,7 @@ fn line(Layered { setting, values, .. }: &Layered) -> String {
 
 fn shown(key: &str, values: &[String]) -> Vec<String> {
     let is_url = key.ends_with("-url");
-    values.iter().map(|it| if is_url { redact_passwords(it) } else { it.clone() }).collect()
+    values.iter().map(|it| if is_url { hide_passwords(it) } else { it.clone() }).collect()
 }
 
 fn origin(layered: &Layered, layers: &Layers) -> String {

@@ -13,7 +13,7 @@ use serde_json::{Serializer, Value};
 
 use crate::failure::{Failure, Outcome};
 use crate::output::escape::{Escaper, escape};
-use crate::passwords::redact_passwords;
+use crate::passwords::hide_passwords;
 pub(crate) use crate::text::printable;
 use crate::text::{escape_bidi, push_printable};
 
@@ -115,7 +115,7 @@ pub(crate) fn escape_message(text: &str) -> String {
 }
 
 pub(crate) fn without_secrets(text: &str) -> String {
-    redact_passwords(&headwater_server::redact_tokens(text))
+    hide_passwords(&headwater_server::hide_tokens(text))
 }
 
 /// In a server, the log writes the text, so that the caller never waits.

@@ -5,7 +5,7 @@ use std::borrow::Cow;
 use std::ops::Range;
 
 /// What is shown in place of a credential.
-pub const REDACTED: &str = "REDACTED";
+pub const HIDDEN: &str = "REDACTED";
 
 /// How API keys, signed links, the tokens of wakes and JWTs begin.
 pub const TOKEN_PREFIXES: [&str; 4] = [KEY, "hwl_", "hww_", JWT];
@@ -24,7 +24,7 @@ const JWT_HEADER_BYTES_MAX: usize = 512;
 
 /// `text` without API keys, signed links, tokens of wakes and JWTs, even percent-encoded ones. Our
 /// own tokens keep their prefix, which tells their kind.
-pub fn redact_tokens(text: &str) -> Cow<'_, str> {
+pub fn hide_tokens(text: &str) -> Cow<'_, str> {
     let bytes = text.as_bytes();
     let ends_prefix = |at| TOKEN_PREFIXES.iter().any(|it| bytes[..=at].ends_with(it.as_bytes()));
     // Most text has no escape, and none of the letters with which a prefix ends.
@@ -39,7 +39,7 @@ pub fn redact_tokens(text: &str) -> Cow<'_, str> {
             at += 1;
             continue;
         };
-        shown.extend([&text[done..places[at + secret.start]], REDACTED]);
+        shown.extend([&text[done..places[at + secret.start]], HIDDEN]);
         at += secret.end;
         done = places[at];
     }
@@ -89,7 +89,7 @@ mod tests {
     const SIGNATURE: &str = "vlBC_xeQ8wskEwcJpLvwOMFhzgZa7Eqj8E6eItOF6v8";
 
     #[test]
-    fn each_kind_of_token_is_redacted_wherever_it_stands() {
+    fn each_kind_of_token_is_hidden_wherever_it_stands() {
         for (token, shown) in [
             (format!("hw_5d4fc321400b1454_{SIGNATURE}"), "hw_REDACTED"),
             (format!("%68w%5F5d4fc321400b1454%5f{SIGNATURE}%2D"), "%68w%5FREDACTED"),
@@ -98,7 +98,7 @@ mod tests {
             (format!("eyJhbGciOiJSUzI1NiJ9.eyJzdWIiOiJhIn0%2E{SIGNATURE}"), "REDACTED"),
         ] {
             for place in ["{}", "/demo/é{}/x", "?a=Bearer%20{}&b={}", r#"{"id":"{}"}"#, "%{}%"] {
-                assert_eq!(redact_tokens(&place.replace("{}", &token)), place.replace("{}", shown));
+                assert_eq!(hide_tokens(&place.replace("{}", &token)), place.replace("{}", shown));
             }
         }
     }
@@ -107,7 +107,7 @@ mod tests {
     fn names_that_only_begin_like_a_token_stay() {
         for text in ["/demo/hw_temperature_sensor_in_the_kitchen", "hwl_1", "eyJpZCI6MX0", "5%é%"]
         {
-            assert_eq!(redact_tokens(text), text);
+            assert_eq!(hide_tokens(text), text);
         }
     }
 }

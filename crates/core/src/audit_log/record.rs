@@ -8,7 +8,7 @@ use serde::Serialize;
 use serde_json::{Map, Value};
 
 use super::AuditStream;
-use crate::access::{KeyId, redact_tokens};
+use crate::access::{KeyId, hide_tokens};
 use crate::ids::{BucketId, StreamName, WallTime};
 use crate::lifetime::rfc3339;
 use crate::wire::path::Target;
@@ -198,7 +198,7 @@ impl AuditRecord {
 impl Members<'_> {
     fn to_json(&self) -> String {
         let json = serde_json::to_string(self).expect("all keys of a record are strings");
-        escape_controls(&redact_tokens(&json))
+        escape_controls(&hide_tokens(&json))
     }
 }
 

@@ -3,8 +3,8 @@
 pub(crate) mod access_log;
 #[cfg_attr(not(feature = "otel"), path = "telemetry/otel/none.rs")]
 pub(super) mod otel;
-pub(crate) mod redaction;
 pub(crate) mod refusal;
+pub(crate) mod safe_target;
 
 use std::sync::Arc;
 

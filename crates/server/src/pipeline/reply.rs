@@ -21,7 +21,7 @@ use crate::http::request::client::client;
 use crate::http::request::ids::{RequestIds, X_REQUEST_ID, given, new_request_id};
 use crate::http::response::failure::explain_weak_tag;
 use crate::http::response::respond::CLOSE;
-use crate::http::telemetry::{access_log, redaction, refusal};
+use crate::http::telemetry::{access_log, refusal, safe_target};
 use crate::http::{Body, Failure, HandlerResult, Head, Reply, RequestBody, respond};
 
 impl App {
@@ -125,7 +125,8 @@ impl App {
             let ids = ids.insert(RequestIds::of_request(head));
             let RequestIds { request_id, trace_id } = &*ids;
             if let Some(fault) = fault {
-                let (code, path) = (problem.code, redaction::target(&self.config, &head.uri));
+                let (code, path) =
+                    (problem.code, safe_target::path_and_query(&self.config, &head.uri));
                 let client = client(&self.config, head)
                     .map(|client| tracing::field::display(client.address));
                 tracing::error!(

@@ -3,7 +3,7 @@
 
 use std::{fmt, io};
 
-use headwater_server::{escape_controls, redact_tokens};
+use headwater_server::{escape_controls, hide_tokens};
 use tracing_subscriber::field::RecordFields;
 use tracing_subscriber::fmt::FormatFields;
 use tracing_subscriber::fmt::format::{DefaultFields, Writer};
@@ -34,5 +34,5 @@ impl<W: io::Write> io::Write for SafeLines<W> {
 }
 
 fn safe(text: &str) -> String {
-    escape_controls(&redact_tokens(text))
+    escape_controls(&hide_tokens(text))
 }

@@ -13,7 +13,7 @@ use std::cmp::Reverse;
 use std::collections::HashMap;
 use std::time::Duration;
 
-use headwater_core::access::redact_tokens;
+use headwater_core::access::hide_tokens;
 use headwater_core::ids::BucketId;
 use headwater_core::wire::path::with_plain_slashes;
 use headwater_core::wire::query::BusyBy;
@@ -190,7 +190,7 @@ impl Counts {
             slice.streams.clear();
             self.requests = 0;
         }
-        let path = redact_tokens(path);
+        let path = hide_tokens(path);
         let path = with_plain_slashes(&path);
         let Some(stream) = stream_of(&path) else { return };
         if let Some(counted) = slice.streams.get_mut(stream) {

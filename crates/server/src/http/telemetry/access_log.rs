@@ -1,5 +1,5 @@
 //! The access log: one line for each request, if it is on. Queries are logged unchanged, except
-//! that credentials are redacted.
+//! that credentials are hidden.
 
 use std::time::Duration;
 
@@ -7,7 +7,7 @@ use http::StatusCode;
 use http::request::Parts;
 use http_body::Body as _;
 
-use super::redaction;
+use super::safe_target;
 use crate::auth::Principal;
 use crate::common::metrics::LatencyClass;
 use crate::config::Config;
@@ -35,7 +35,7 @@ pub(crate) fn log(
     tracing::info!(
         target: "headwater::access",
         method = head.method.as_str(),
-        path = %redaction::target(config, &head.uri),
+        path = %safe_target::path_and_query(config, &head.uri),
         route,
         status = reply.status().as_u16(),
         // `None` for a streamed response.

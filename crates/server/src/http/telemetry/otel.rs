@@ -16,7 +16,7 @@ mod collector;
 use std::sync::Arc;
 use std::time::Duration;
 
-use headwater_core::access::redact_tokens;
+use headwater_core::access::hide_tokens;
 use headwater_engine::clock;
 use http::request::Parts;
 use http::uri::Authority;
@@ -31,7 +31,7 @@ use opentelemetry_sdk::trace::{
 };
 
 use self::collector::{Collector, setting};
-use super::redaction;
+use super::safe_target;
 use crate::config::Config;
 use crate::http::request::client::client;
 use crate::http::request::ids;
@@ -127,7 +127,7 @@ impl Tracer {
         // Clients can send any method, but span names need low cardinality.
         let verb = if unknown_method.is_some() { "HTTP" } else { method };
         let field = |name| head.headers.get(name).and_then(|value| value.to_str().ok());
-        let target = redaction::target(config, &head.uri);
+        let target = safe_target::path_and_query(config, &head.uri);
         let (path, query) = match target.split_once('?') {
             Some((path, query)) => (path, Some(query)),
             None => (&*target, None),
@@ -190,7 +190,7 @@ fn add_response_attributes(span: &mut SpanData, status: u16, id: Option<&str>) {
 
 /// An attribute with a client's text, without tokens, and cut to [`TEXT_BYTES_MAX`].
 fn text(name: &'static str, value: &str) -> KeyValue {
-    let value = redact_tokens(value);
+    let value = hide_tokens(value);
     KeyValue::new(name, value[..value.floor_char_boundary(TEXT_BYTES_MAX)].to_owned())
 }
 

@@ -1,6 +1,6 @@
 //! What the log of `headwater dev` and `/-/refusals` show of a refused request. They leave out its
 //! query and headers. A client can also put a credential into the path by mistake, or into a value
-//! that the detail quotes, so both are redacted.
+//! that the detail quotes, so both are hidden.
 
 use headwater_contract::RefusedRequest;
 use headwater_core::access::{KeyId, TOKEN_PREFIXES};
@@ -8,7 +8,7 @@ use headwater_core::wire::problem::Problem;
 use http::header;
 use http::request::Parts;
 
-use super::redaction;
+use super::safe_target;
 use crate::auth::link;
 use crate::config::Config;
 
@@ -17,7 +17,7 @@ const METHOD_BYTES_MAX: usize = 16;
 const PATH_BYTES_MAX: usize = 256;
 const DETAIL_BYTES_MAX: usize = 512;
 
-const REDACTED: &str = "[redacted]";
+const HIDDEN: &str = "[redacted]";
 
 /// A shorter text is a name, or too small a part of a token to be of use.
 const TOKEN_BYTES_MIN: usize = 16;
@@ -38,15 +38,17 @@ pub(crate) fn describe(
     let prefixes: Vec<&str> = own.chain(TOKEN_PREFIXES).collect();
     let path = match head.uri.path().strip_prefix("/-/keys/") {
         // It may be the key in place of its id. The root key has no prefix.
-        Some(id) if KeyId::parse(id).is_none() => format!("/-/keys/{REDACTED}"),
-        _ => redaction::path(config, &redacted(head.uri.path(), PATH_BYTES_MAX, &prefixes)),
+        Some(id) if KeyId::parse(id).is_none() => format!("/-/keys/{HIDDEN}"),
+        _ => {
+            safe_target::path(config, &without_secrets(head.uri.path(), PATH_BYTES_MAX, &prefixes))
+        }
     };
     RefusedRequest {
-        method: redacted(head.method.as_str(), METHOD_BYTES_MAX, &prefixes),
+        method: without_secrets(head.method.as_str(), METHOD_BYTES_MAX, &prefixes),
         path,
         status: problem.status.as_u16(),
         code: problem.code.to_owned(),
-        detail: redacted(&problem.detail, DETAIL_BYTES_MAX, &prefixes),
+        detail: without_secrets(&problem.detail, DETAIL_BYTES_MAX, &prefixes),
         count: 1,
         last_at_ms: now_ms,
     }
@@ -59,7 +61,7 @@ pub(crate) fn log(refused: &RefusedRequest) {
 }
 
 /// The beginning of `text`, in which each word ends where a token, a query or a password may begin.
-fn redacted(text: &str, bytes_max: usize, prefixes: &[&str]) -> String {
+fn without_secrets(text: &str, bytes_max: usize, prefixes: &[&str]) -> String {
     const ENDS_OF_WORDS: [char; 2] = [' ', '"'];
     let beginning = &text[..text.floor_char_boundary(bytes_max)];
     let mut shown = String::with_capacity(beginning.len());
@@ -67,7 +69,7 @@ fn redacted(text: &str, bytes_max: usize, prefixes: &[&str]) -> String {
         let word = piece.trim_end_matches(ENDS_OF_WORDS);
         let starts = [token_start(word, prefixes), query_start(word), userinfo_start(word)];
         match starts.into_iter().flatten().min() {
-            Some(secret) => shown.extend([&word[..secret], REDACTED, &piece[word.len()..]]),
+            Some(secret) => shown.extend([&word[..secret], HIDDEN, &piece[word.len()..]]),
             None => shown.push_str(piece),
         }
     }
@@ -106,7 +108,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn tokens_and_queries_are_redacted_and_names_stay() {
+    fn tokens_and_queries_are_hidden_and_names_stay() {
         for (text, shown) in [
             ("/demo/hw_1", "/demo/hw_1"),
             ("/demo/why%3F", "/demo/why%3F"),
@@ -120,8 +122,8 @@ mod tests {
             (r#"got "http://ada:secr…""#, r#"got "http://[redacted]""#),
             (r#"got "http://host:1/ada@home""#, r#"got "http://host:1/ada@home""#),
         ] {
-            assert_eq!(redacted(text, 100, &TOKEN_PREFIXES), shown);
+            assert_eq!(without_secrets(text, 100, &TOKEN_PREFIXES), shown);
         }
-        assert_eq!(redacted("aéb", 2, &[]), "a…");
+        assert_eq!(without_secrets("aéb", 2, &[]), "a…");
     }
 }

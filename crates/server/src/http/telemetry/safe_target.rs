@@ -2,7 +2,7 @@
 //! the server does not read them, so these are found by their shape, by the name of their
 //! parameter, or by being a root key, which has no shape.
 
-use headwater_core::access::{REDACTED, redact_tokens};
+use headwater_core::access::{HIDDEN, hide_tokens};
 use http::Uri;
 use percent_encoding::percent_decode_str;
 
@@ -14,18 +14,18 @@ const SECRET_NAMES: [&str; 7] =
     ["token", "key", "secret", "password", "auth", "authorization", "jwt"];
 
 /// The path and the query.
-pub(crate) fn target(config: &Config, uri: &Uri) -> String {
+pub(crate) fn path_and_query(config: &Config, uri: &Uri) -> String {
     let mut shown = path(config, uri.path());
     if let Some(query) = uri.query() {
         let parameters: Vec<String> = query.split('&').map(|it| parameter(config, it)).collect();
-        shown.extend(["?", &redact_tokens(&parameters.join("&"))]);
+        shown.extend(["?", &hide_tokens(&parameters.join("&"))]);
     }
     shown
 }
 
 pub(crate) fn path(config: &Config, path: &str) -> String {
-    let shown = |segment| if has_root_key(config, segment) { REDACTED } else { segment };
-    redact_tokens(&path.split('/').map(shown).collect::<Vec<_>>().join("/")).into_owned()
+    let shown = |segment| if has_root_key(config, segment) { HIDDEN } else { segment };
+    hide_tokens(&path.split('/').map(shown).collect::<Vec<_>>().join("/")).into_owned()
 }
 
 /// A client that appends a query to a URL with one puts a further name into a value.
@@ -35,11 +35,11 @@ fn parameter(config: &Config, parameter: &str) -> String {
         let name = percent_decode_str(&parameter[name_start..equals]).decode_utf8_lossy();
         let name = name.to_ascii_lowercase();
         if SECRET_NAMES.iter().any(|secret| name.ends_with(secret)) {
-            return [&parameter[..=equals], REDACTED].concat();
+            return [&parameter[..=equals], HIDDEN].concat();
         }
         name_start = equals + 1;
     }
-    if has_root_key(config, parameter) { REDACTED } else { parameter }.to_owned()
+    if has_root_key(config, parameter) { HIDDEN } else { parameter }.to_owned()
 }
 
 /// Whether `text` is a root key, also after `name=` or `Bearer `.
@@ -60,7 +60,7 @@ mod tests {
     const ROOT: &str = "a+root+key+of+more+than+32+characters=";
 
     #[test]
-    fn credentials_are_redacted_and_the_rest_stays() {
+    fn credentials_are_hidden_and_the_rest_stays() {
         let rules = Rules { second_root: RootKey::new(ROOT), ..Rules::default() };
         let config = Config { auth: Some(rules), ..Config::default() };
         for (sent, shown) in [
@@ -75,7 +75,7 @@ mod tests {
             ("/demo/a?t={root}&h=Bearer%20{root}&a=1", "/demo/a?REDACTED&REDACTED&a=1"),
         ] {
             let uri = sent.replace("{key}", KEY).replace("{root}", ROOT).parse().unwrap();
-            assert_eq!(target(&config, &uri), shown);
+            assert_eq!(path_and_query(&config, &uri), shown);
         }
     }
 }
