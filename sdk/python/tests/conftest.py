@@ -4,6 +4,9 @@ import asyncio
 import inspect
 import socket
 import ssl
+import subprocess
+import sys
+import textwrap
 import uuid
 from concurrent.futures import ThreadPoolExecutor
 
@@ -11,7 +14,7 @@ import certifi
 import httpx
 import pytest
 from headwater_client import AsyncHeadwater, Headwater
-from headwater_client._blocking.threads import threads
+from headwater_client._blocking.threads import is_on_loop
 from headwater_client._blocking.with_httpx import BlockingHttpxTransport
 from headwater_client._http.with_aiohttp import AiohttpTransport
 from server import Server
@@ -89,6 +92,27 @@ def name():
 
 
 @pytest.fixture
+def program(server, name):
+    """Starts Python code that has `client` and `stream`."""
+    started = []
+
+    def start(code):
+        setup = f"""
+            from headwater_client import *
+            client = Headwater({server.url!r}, {server.token!r})
+            stream = client.stream("demo/{name}")
+        """
+        command = [sys.executable, "-c", textwrap.dedent(setup) + textwrap.dedent(code)]
+        started.append(subprocess.Popen(command, stderr=subprocess.PIPE, text=True))
+        return started[-1]
+
+    yield start
+    for process in started:
+        process.kill()
+        process.communicate()
+
+
+@pytest.fixture
 def silent():
     with Silent() as silent:
         yield silent
@@ -108,7 +132,7 @@ def send_with(monkeypatch):
         usual = getattr(AiohttpTransport, replacement.__name__)
 
         def choose(self, request):
-            return replacement(request) if threads().is_on_loop() else usual(self, request)
+            return replacement(request) if is_on_loop() else usual(self, request)
 
         return choose
 

@@ -5,7 +5,6 @@ import math
 import signal
 import subprocess
 import sys
-import textwrap
 import threading
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import replace
@@ -34,29 +33,41 @@ def stream(client, name):
     return stream
 
 
-@pytest.fixture
-def program(server, name):
-    """Starts Python code that has `stream`."""
-    started = []
-
-    def start(code):
-        setup = f"""
-            from headwater_client import *
-            stream = Headwater({server.url!r}, {server.token!r}).stream("demo/{name}")
-        """
-        command = [sys.executable, "-c", textwrap.dedent(setup) + textwrap.dedent(code)]
-        started.append(subprocess.Popen(command, stderr=subprocess.PIPE, text=True))
-        return started[-1]
-
-    yield start
-    for process in started:
-        process.kill()
-        process.communicate()
-
-
 def ended(process):
     errors = process.communicate(timeout=GUARD_SECONDS)[1]
     return process.returncode, errors
+
+
+def test_a_large_append_causes_no_warning(stream, program):
+    process = program("""
+        import warnings
+
+        warnings.simplefilter("error")
+        stream.append("x" * (3 << 20))
+        client.close()
+    """)
+    assert ended(process) == (0, "")
+    assert messages(stream.read()) == ["x" * (3 << 20)]
+
+
+@pytest.mark.parametrize("token", ["hw_secret", "hwl_secret"])
+def test_the_errors_after_a_malformed_response_lack_the_token(silent, pool, token):
+    with Headwater(silent.url, token, retry_for=0) as client:
+        heading = pool.submit(client.stream("demo/a").head)
+        silent.next_request().sendall(b"this is not HTTP\r\n\r\n")
+        error = heading.exception(GUARD_SECONDS)
+    assert isinstance(error, HeadwaterError)
+    while error:
+        assert "secret" not in repr(error)
+        error = error.__cause__ or error.__context__
+
+
+def test_nest_asyncio_works_or_is_named_as_the_cause(stream, program):
+    status, errors = ended(program("import nest_asyncio; nest_asyncio.apply(); stream.append(1)"))
+    if sys.version_info < (3, 14):
+        assert (status, messages(stream.read())) == (0, [1])
+    else:
+        assert "nest_asyncio.apply() causes that" in errors
 
 
 def test_writers_start_no_thread_for_a_token_or_a_writer(stream, monkeypatch):

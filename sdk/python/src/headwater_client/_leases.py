@@ -1,11 +1,12 @@
 """Connects the writes of `with_lease` to the worker that holds the lease, whatever their client."""
 
-import os
 from collections.abc import Callable
+from dataclasses import dataclass, field
 from datetime import datetime
-from typing import NamedTuple, Protocol
+from typing import Protocol
 
 from ._errors import HeadwaterError
+from ._process import process_id
 
 LEASE = "Stream-Lease"
 OUTSIDE_OF_HANDLER = "set_alarm works only while its handler runs, and only in that process"
@@ -15,20 +16,24 @@ class LeasedWriter(Protocol):
     async def flush_from_any_loop(self) -> None: ...
 
 
-class HeldLease(NamedTuple):
+@dataclass(slots=True)
+class HeldLease:
     """Any thread can use its members."""
 
     on_fenced: Callable[[], None]
     # The writers that have messages, or a failure that no call has raised.
     writers: set[LeasedWriter]
     set_alarm: Callable[[datetime | None], None]
+    process: int = field(default_factory=process_id)
 
 
-# The leases of this process's workers.
+# The leases of this process's workers, and after a fork those of its parent.
 held: dict[str, HeldLease] = {}
 
-if hasattr(os, "register_at_fork"):
-    os.register_at_fork(after_in_child=held.clear)
+
+def _own(lease: str) -> HeldLease | None:
+    found = held.get(lease)
+    return found if found and found.process == process_id() else None
 
 
 def checked_lease(lease: object) -> str:
@@ -40,7 +45,7 @@ def checked_lease(lease: object) -> str:
 
 def note_refusal(lease: str, error: HeadwaterError) -> HeadwaterError:
     """Stops the handler of a lease if the error of a write shows that the lease has ended."""
-    if error.code == "FENCED" and (found := held.get(lease)):
+    if error.code == "FENCED" and (found := _own(lease)):
         found.on_fenced()
     return error
 
@@ -48,16 +53,16 @@ def note_refusal(lease: str, error: HeadwaterError) -> HeadwaterError:
 def set_alarm_of(lease: str | None, time: datetime | None) -> None:
     if not lease:
         raise TypeError("only a pool has alarms")
-    if not (found := held.get(lease)):
+    if not (found := _own(lease)):
         raise TypeError(OUTSIDE_OF_HANDLER)
     found.set_alarm(time)
 
 
 def add_writer(lease: str, writer: LeasedWriter) -> None:
-    if found := held.get(lease):
+    if found := _own(lease):
         found.writers.add(writer)
 
 
 def remove_writer(lease: str, writer: LeasedWriter) -> None:
-    if found := held.get(lease):
+    if found := _own(lease):
         found.writers.discard(writer)

@@ -5,7 +5,6 @@ state.
 """
 
 import asyncio
-import logging
 import time
 import weakref
 from _queue import Empty, SimpleQueue
@@ -15,10 +14,10 @@ from contextvars import Context, ContextVar, copy_context
 from functools import partial
 from typing import Any, Generic, TypeVar
 
-from .._errors import Cancelled, log
+from .._errors import Cancelled
 from .._scheduler import GRACE_SECONDS
 from .pools import GreenletPool, JobPool, Outcome, result_of, settle
-from .threads import threads
+from .threads import is_inherited, threads
 
 T = TypeVar("T")
 
@@ -30,6 +29,8 @@ GREEN_WAIT_SECONDS = 3600.0
 _caller: ContextVar["Caller[Any] | None"] = ContextVar("caller", default=None)
 # The reference is weak, so that the pool ends with its thread.
 _greenlets: ContextVar[weakref.ref[GreenletPool] | None] = ContextVar("greenlets", default=None)
+# The runtime of the client whose requests wait until the present job of the pool has ended.
+working_for: ContextVar[object] = ContextVar("working_for", default=None)
 
 
 def cancelled() -> Cancelled:
@@ -54,9 +55,12 @@ class Caller(Generic[T]):
             start_for_caller(self._start, self._greenlets)
             while job := self._next_job():
                 job.run(self.cancel)
+                if is_inherited(self._threads):
+                    raise RuntimeError("a call cannot continue in the child of a fork")
         except BaseException:
-            self.cancel()
-            self._wait_after_interrupt()
+            if not is_inherited(self._threads):
+                self.cancel()
+                self._wait_after_interrupt()
             raise
         # The task's context refers to this caller. A cycle would keep the result in memory.
         task, self._task = self._task, None
@@ -180,18 +184,12 @@ def background_context() -> Context:
 
 def _waiting_caller() -> Caller[Any] | None:
     caller = _caller.get()
-    return None if not caller or caller.has_ended else caller
+    is_waiting = caller and not caller.has_ended and not is_inherited(caller._threads)
+    return caller if is_waiting else None
 
 
-def _log_in_caller(record: logging.LogRecord) -> bool:
-    """Passes a task's record to its caller, because a handler of the log may use a client.
-
-    If the call comes from such a handler, the caller also holds that handler's lock.
-    """
-    if (caller := _waiting_caller()) and threads().is_on_loop():
-        caller.put(_Job(partial(log.handle, record)))
-        return False
-    return True
-
-
-log.addFilter(_log_in_caller)
+def pass_to_caller(function: Callable[[], object]) -> bool:
+    """Has the caller of the present task call a function. Returns false if none is waiting."""
+    if caller := _waiting_caller():
+        caller.put(_Job(function))
+    return caller is not None

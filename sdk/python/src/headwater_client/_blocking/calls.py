@@ -2,21 +2,29 @@
 
 from collections.abc import AsyncGenerator, Callable, Coroutine, Generator
 from contextlib import suppress
-from typing import Any, TypeVar
+from contextvars import ContextVar
+from typing import Any, NoReturn, TypeVar
 
-from .._errors import Cancelled
+from .._errors import Cancelled, log
 from .callers import Caller, cancelled
 from .cancellation import active, note_stop
-from .threads import Threads, has_stopped, is_inherited, threads
+from .logs import keep_handlers_off_loop
+from .threads import Threads, has_stopped, is_inherited, is_on_loop, threads
 
 T = TypeVar("T")
+
+SHUTTING_DOWN = "Python is shutting down"
+
+_is_refusing = ContextVar("is_refusing", default=False)
+
+keep_handlers_off_loop()
 
 
 def run(work: Coroutine[Any, Any, T], *, is_cancellable: bool = True) -> T:
     """Runs an operation as a task on the background loop, and waits for its result."""
-    if has_stopped() or threads().is_on_loop():
+    if has_stopped() or is_on_loop():
         work.close()
-        raise RuntimeError("a blocking client cannot be used in this finalizer or log handler")
+        refuse(SHUTTING_DOWN if has_stopped() else "a finalizer cannot wait in the client's thread")
     caller = Caller(work)
     if not (is_cancellable and (cancellations := active.get())):
         return caller.run()
@@ -34,6 +42,19 @@ def run(work: Coroutine[Any, Any, T], *, is_cancellable: bool = True) -> T:
     finally:
         for cancellation in cancellations:
             cancellation._callbacks.discard(caller.cancel)
+
+
+def refuse(reason: str) -> NoReturn:
+    """Also logs the error, because Python hides those of some finalizers."""
+    error = RuntimeError(f"a blocking call is refused: {reason}")
+    # A handler of the log that appends is refused too.
+    if not _is_refusing.get():
+        token = _is_refusing.set(True)
+        try:
+            log.error("%s", error, stack_info=True)
+        finally:
+            _is_refusing.reset(token)
+    raise error
 
 
 def iterate(items: AsyncGenerator[T, None]) -> Generator[T, None, None]:

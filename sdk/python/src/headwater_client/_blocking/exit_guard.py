@@ -4,7 +4,6 @@ import math
 import sys
 import threading
 import time
-from _thread import RLock
 from contextlib import suppress
 
 from .._errors import log
@@ -14,14 +13,18 @@ IDLE_SECONDS = 10.0
 CHECK_SECONDS = 0.02
 MAX_EXIT_SECONDS = 60.0
 WARN_AFTER_SECONDS = 2.0
+THREAD_NAME = "headwater-exit"
 
 
 class ExitGuard:
-    """Waits in a thread that is no daemon: a process of `multiprocessing` skips `atexit`."""
+    """Waits in a thread that is no daemon: a process of `multiprocessing` skips `atexit`.
+
+    It has no lock, which the loop could wait for while a signal handler waits for the loop. So two
+    such threads can run at once.
+    """
 
     def __init__(self) -> None:
         self.is_exiting = False
-        self._lock = RLock()
         self._writers: set[object] = set()
         self._used_at = 0.0
         self._is_guarding = False
@@ -29,11 +32,10 @@ class ExitGuard:
         self._has_warned = False
 
     def add(self, writer: object) -> None:
-        with self._lock:
-            self._writers.add(writer)
-            if not self._is_guarding:
-                with suppress(RuntimeError):
-                    self._guard()
+        self._writers.add(writer)
+        if not self._is_guarding:
+            with suppress(RuntimeError):
+                self._guard()
 
     def remove(self, writer: object) -> None:
         self._used_at = time.monotonic()
@@ -46,11 +48,16 @@ class ExitGuard:
             time.sleep(CHECK_SECONDS)
 
     def _guard(self) -> None:
-        if not green_library():
-            start_thread("headwater-exit", self._watch, daemon=False)
-            self._is_guarding = True
+        # Under gevent the thread would be a greenlet, which `gevent.wait()` would wait for. The
+        # workers of uWSGI would wait at their end for the thread of their parent.
+        if not (green_library() or "uwsgi" in sys.modules):
+            try:
+                self._is_guarding = True
+                start_thread(THREAD_NAME, self._watch, daemon=False)
+            except BaseException:
+                self._is_guarding = False
+                raise
         elif multiprocessing := sys.modules.get("multiprocessing.util"):
-            # The thread would be a greenlet, which `gevent.wait()` would wait for.
             multiprocessing.Finalize(None, self.wait, exitpriority=0)
             self._is_guarding = True
 
@@ -65,12 +72,13 @@ class ExitGuard:
                 # After a late patch, `threading` no longer shows when the main thread ends.
                 self._is_guarding = False
                 return
-            with self._lock:
-                is_idle = time.monotonic() - self._used_at >= IDLE_SECONDS
-                if not self._writers and (is_idle or not main.is_alive()):
-                    self._is_guarding = False
+            is_idle = time.monotonic() - self._used_at >= IDLE_SECONDS
+            if not self._writers and (is_idle or not main.is_alive()):
+                self._is_guarding = False
+                if not self._writers:
                     return
-            if _is_last_thread() and not self._has_time():
+                self._is_guarding = True
+            if _have_others_ended() and not self._has_time():
                 return
 
     def _has_time(self) -> bool:
@@ -87,5 +95,6 @@ class ExitGuard:
         return True
 
 
-def _is_last_thread() -> bool:
-    return sum(each.is_alive() and not each.daemon for each in threading.enumerate()) == 1
+def _have_others_ended() -> bool:
+    waited_for = (each for each in threading.enumerate() if each.is_alive() and not each.daemon)
+    return all(each.name == THREAD_NAME for each in waited_for)

@@ -3,10 +3,12 @@
 The answer can change at any time: gunicorn patches a worker after it has imported the application.
 """
 
+import gc
 import importlib
 import sys
 import threading
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
 from typing import Any, Literal
 
 Library = Literal["gevent", "eventlet"]
@@ -53,4 +55,17 @@ def start_thread(name: str, function: Callable[[], object], *, daemon: bool) -> 
         getattr(threading, "_active", {}).setdefault(threading.get_ident(), thread)
 
     thread = threading.Thread(target=run, name=name, daemon=daemon)
-    thread.start()
+    with without_finalizers():
+        thread.start()
+
+
+@contextmanager
+def without_finalizers() -> Iterator[None]:
+    """Pauses the collector, since a finalizer in a starting thread could wait for its starter."""
+    was_enabled = gc.isenabled()
+    try:
+        gc.disable()
+        yield
+    finally:
+        if was_enabled:
+            gc.enable()

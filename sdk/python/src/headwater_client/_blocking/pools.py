@@ -65,14 +65,17 @@ class ThreadPool(JobPool):
         self._start_thread(stays=True)
 
     def _submit(self, job: Job) -> None:
+        # A finalizer can submit a job too, so nothing under the lock may start the collector.
         with self._lock:
-            if self._idle <= 0:
-                # Python starts no thread while it exits. The job then waits for a free one.
-                with suppress(RuntimeError):
-                    self._start_thread(stays=False)
-                    self._idle += 1
             self._idle -= 1
-            self._jobs.put(job)
+            needs_thread = self._idle < 0
+        if needs_thread:
+            # Python starts no thread while it exits. The job then waits for a free one.
+            with suppress(RuntimeError):
+                self._start_thread(stays=False)
+                with self._lock:
+                    self._idle += 1
+        self._jobs.put(job)
 
     def _start_thread(self, stays: bool) -> None:
         start_native_thread("headwater-io", partial(self._work, stays))
@@ -80,10 +83,10 @@ class ThreadPool(JobPool):
     def _work(self, stays: bool) -> None:
         while True:
             try:
-                job = self._jobs.get(timeout=IDLE_THREAD_SECONDS)
+                job = self._jobs.get(timeout=None if stays else IDLE_THREAD_SECONDS)
             except Empty:
                 with self._lock:
-                    if not stays and self._idle > 0:
+                    if self._idle > 0:
                         self._idle -= 1
                         return
                 continue

@@ -15,8 +15,9 @@ from .callers import (
     call_in_caller,
     empty_context,
     start_for_caller,
+    working_for,
 )
-from .calls import run
+from .calls import SHUTTING_DOWN, refuse, run
 from .cancellation import BlockingHandlerStop
 from .pools import settle
 from .threads import has_stopped, threads
@@ -47,7 +48,11 @@ class BlockingRuntime(Runtime):
         return _not_awaitable(running.result())
 
     async def call_shared(self, function: Callable[[], T | Awaitable[T]]) -> T:
-        return _not_awaitable(await application_pool().call(function))
+        def call() -> T | Awaitable[T]:
+            working_for.set(self)
+            return function()
+
+        return _not_awaitable(await application_pool().call(call))
 
     async def copy(
         self, source: AsyncIterable[T] | Iterable[T], encode: Callable[[T], bytes], sink: Sink
@@ -106,7 +111,7 @@ class BlockingRuntime(Runtime):
 
     def start_writing(self, writer: object, start: Callable[[], None]) -> None:
         if has_stopped():
-            raise RuntimeError("a writer cannot send while Python shuts down")
+            refuse(SHUTTING_DOWN)
         start_for_caller(start, threads().greenlets_of_this_thread())
         threads().exit_guard.add(writer)
 

@@ -12,6 +12,7 @@ from .._stream import AsyncStream
 from .._unset import UNSET
 from .._write.create import CreateOptions
 from .calls import iterate, run, soon
+from .queued import cannot_wait, queue
 from .threads import Threads, is_inherited, threads
 from .writer import Writer
 
@@ -130,6 +131,9 @@ class Stream:
         print(again.duplicate)  # True
         ```
 
+        A finalizer can run in one of the client's own threads. There the append is only queued:
+        the result has an empty `offset`, and a failure is logged.
+
         Args:
             messages: JSON values, Pydantic models or dataclasses. A list is one message, and a
                 model is stored with its aliases. A stream that is not JSON takes one `str` or
@@ -143,7 +147,8 @@ class Stream:
             HeadwaterError: For example `STREAM_NOT_FOUND` or `STREAM_CLOSED`.
         """
         append = self._stream._new_append(messages)
-        return self._store(lambda stream: stream._append(append, expect_offset, key))
+        appended = self._store(lambda stream: stream._append(append, expect_offset, key))
+        return appended or Appended("", False)
 
     def state(
         self,
@@ -367,13 +372,16 @@ class Stream:
         """
         run(self._stream.delete(expect_offset=expect_offset))
 
-    def _store(self, operation: Callable[[AsyncStream], Coroutine[Any, Any, T]]) -> T:
+    def _store(self, operation: Callable[[AsyncStream], Coroutine[Any, Any, T]]) -> T | None:
         """Runs an append or a close, which usually waits for the earlier ones.
 
         A handler of a signal or of the log does not wait for the call that it has interrupted, if
-        that call needs the same thread for its token function.
+        that call needs the same thread for its token function. Returns None if it only queues.
         """
-        if not self._stream._session.credentials.is_per_request:
+        if cannot_wait(session := self._stream._session):
+            queue(session, operation(self._stream), f"a write to {self._stream._address.full_name}")
+            return None
+        if not session.credentials.is_per_request:
             return run(operation(self._stream))
         if _is_appending.get():
             return run(operation(self._stream._unordered))

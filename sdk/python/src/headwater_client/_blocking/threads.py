@@ -7,7 +7,7 @@ Locks that these threads share with the application come from `_thread`, whose R
 
 import asyncio
 import atexit
-import os
+import gc
 import sys
 from _queue import Empty, SimpleQueue
 from _thread import RLock
@@ -15,13 +15,16 @@ from collections.abc import Coroutine
 from contextlib import suppress
 from typing import Any, TypeVar
 
+from .._process import process_id
 from .exit_guard import ExitGuard
-from .patching import green_library, original, start_native_thread
+from .patching import green_library, original, start_native_thread, without_finalizers
 from .pools import GreenletPool, ThreadPool
 
 T = TypeVar("T")
 
 STOP_SECONDS = 5.0
+
+_this_thread = original("_thread", "_local")()
 
 
 class Threads:
@@ -31,20 +34,17 @@ class Threads:
         # object, so their finalizers run neither at the exit nor in a forked child. They would
         # print warnings, and in a child they would end the connections of its parent.
         self.kept: set[object] = set()
+        # The writes that no caller waits for.
+        self.queued: set[object] = set()
         self.exit_guard = ExitGuard()
         self.pool = ThreadPool()
         self._local = original("_thread", "_local")()
-        self._get_thread_id = original("_thread", "get_ident")
-        self._loop_thread_id = None
         self._stopped: SimpleQueue[None] = SimpleQueue()
         made: SimpleQueue[asyncio.AbstractEventLoop | Exception] = SimpleQueue()
         start_native_thread("headwater-loop", lambda: self._run_loop(made))
         if isinstance(loop := made.get(), Exception):
             raise loop
         self.loop = loop
-
-    def is_on_loop(self) -> bool:
-        return bool(self._get_thread_id() == self._loop_thread_id)
 
     def start_task(self, work: Coroutine[Any, Any, T]) -> asyncio.Task[T]:
         """Only the loop's thread can call it."""
@@ -70,11 +70,13 @@ class Threads:
 
     def _run_loop(self, made: "SimpleQueue[asyncio.AbstractEventLoop | Exception]") -> None:
         """The new thread makes the loop: patched sockets belong to the thread that made them."""
-        self._loop_thread_id = self._get_thread_id()
+        _this_thread.runs_loop = True
         try:
-            made.put(loop := asyncio.SelectorEventLoop())
+            loop = asyncio.SelectorEventLoop()
         except Exception as error:
             return made.put(error)
+        # The thread is then idle. uWSGI may fork next, and its child must find the GIL free.
+        loop.call_soon(made.put, loop)
         while not self.has_stopped:
             # If a task raises one of these, its caller gets it. Other calls must go on.
             with suppress(KeyboardInterrupt, SystemExit):
@@ -84,34 +86,36 @@ class Threads:
         SimpleQueue().get()
 
 
-_lock = RLock()
-_current: Threads | None = None
-# The threads of parent processes. Closing their loop would change a selector that both share.
-_inherited: list[Threads | None] = []
+# Those of parent processes stay. Closing their loop would change a selector that both share.
+_by_process: dict[int, Threads] = {}
+_start_locks: dict[int, RLock] = {}
 
 
 def threads() -> Threads:
     """Returns the threads of this process, and starts them at the first call."""
-    global _current
-    if not _current:
-        with _lock:
-            _current = _current or Threads()
-    return _current
+    if started := started_threads():
+        return started
+    process = process_id()
+    with _start_locks.setdefault(process, RLock()), without_finalizers():
+        # A signal handler can get here again, and be faster.
+        return started_threads() or _by_process.setdefault(process, Threads())
+
+
+def started_threads() -> Threads | None:
+    return _by_process.get(process_id())
+
+
+def is_on_loop() -> bool:
+    return hasattr(_this_thread, "runs_loop")
 
 
 def has_stopped() -> bool:
     """Whether the program is so near its end that the threads no longer run."""
-    return sys.is_finalizing() or bool(_current and _current.has_stopped)
+    return sys.is_finalizing() or bool((started := started_threads()) and started.has_stopped)
 
 
 def is_inherited(owner: Threads) -> bool:
-    return owner is not _current
-
-
-def _forget_threads() -> None:
-    global _current, _lock
-    _inherited.append(_current)
-    _current, _lock = None, RLock()
+    return owner is not started_threads()
 
 
 class _ExitHandler:
@@ -121,16 +125,16 @@ class _ExitHandler:
 
     def __call__(self) -> None:
         self._is_exiting = True
-        if _current:
-            _current.exit_guard.wait()
+        if started := started_threads():
+            # Python would finalize this garbage when the threads can no longer send its appends.
+            gc.collect()
+            started.exit_guard.wait()
 
     def __del__(self) -> None:
-        if self._is_exiting and _current:
-            _current.exit_guard.wait()
+        if self._is_exiting and (started := started_threads()):
+            started.exit_guard.wait()
             if green_library():
-                _current.stop()
+                started.stop()
 
 
 atexit.register(_ExitHandler())
-if hasattr(os, "register_at_fork"):
-    os.register_at_fork(after_in_child=_forget_threads)

@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Any, TypeVar
 from .._errors import incomplete
 from .._http import OpenResponse, Prepared, Response
 from .._http.with_httpx import build, network_errors
-from .callers import application_pool
+from .callers import application_pool, working_for
 
 if TYPE_CHECKING:
     import httpx
@@ -24,19 +24,20 @@ _sending: ContextVar[_Exchange | None] = ContextVar("sending", default=None)
 
 
 class BlockingHttpxTransport:
-    def __init__(self, http: httpx.Client) -> None:
+    def __init__(self, http: httpx.Client, runtime: object = None) -> None:
         self.may_add_credentials = True
         self._http = http
+        self._runtime = runtime
 
     async def send(self, request: Prepared) -> Response:
         with (
-            closing(_Exchange(self._http, request)) as exchange,
+            closing(_Exchange(self._http, request, self._runtime)) as exchange,
             request.short_wait or nullcontext(),
         ):
             return await exchange.call(exchange.send)
 
     async def open(self, request: Prepared) -> OpenResponse:
-        exchange = _Exchange(self._http, request)
+        exchange = _Exchange(self._http, request, self._runtime)
         try:
             with request.short_wait or nullcontext():
                 await exchange.call(exchange.start)
@@ -55,11 +56,12 @@ class _Exchange(OpenResponse):
     With HTTP/2, requests share the socket, and the thread waits for the response or the timeout.
     """
 
-    def __init__(self, http: httpx.Client, request: Prepared) -> None:
+    def __init__(self, http: httpx.Client, request: Prepared, runtime: object) -> None:
         self.status = 0
         self.headers: Mapping[str, str] = {}
         self._http = http
         self._request = request
+        self._runtime = runtime
         self._pool = application_pool()
         self._response: httpx.Response | None = None
         self._chunks: Iterator[bytes] = iter(())
@@ -107,6 +109,7 @@ class _Exchange(OpenResponse):
                 self.close()
 
     def _use(self, function: Callable[[], T]) -> T:
+        working_for.set(self._runtime)
         with self._lock:
             if self._is_closed:
                 raise incomplete("the response is closed")

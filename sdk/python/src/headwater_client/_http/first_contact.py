@@ -79,14 +79,14 @@ class WatchedTransport:
 
 def _describe(error: HeadwaterError) -> str:
     """The error and its innermost cause. Other causes than the system's can hold a credential."""
-    of_system = [cause for cause in _causes(error) if isinstance(cause, OSError) and str(cause)]
+    of_system = [cause for cause in causes(error) if isinstance(cause, OSError) and str(cause)]
     if not of_system or str(of_system[-1]) in str(error):
         return str(error)
     innermost = of_system[-1]
     return f"{error}: {type(innermost).__name__}: {innermost}"
 
 
-def _causes(error: BaseException) -> Iterator[BaseException]:
+def causes(error: BaseException) -> Iterator[BaseException]:
     """HTTP libraries hide some causes with `from None`, and group those of several addresses."""
     for _ in range(MAX_CAUSES):
         hidden = error.__context__ if error.__suppress_context__ else None

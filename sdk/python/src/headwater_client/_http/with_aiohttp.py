@@ -7,12 +7,13 @@ from collections.abc import AsyncGenerator, Mapping
 from contextlib import nullcontext, suppress
 
 import aiohttp
-from aiohttp.abc import AbstractResolver
+from aiohttp.abc import AbstractResolver, AbstractStreamWriter
 from yarl import URL
 
 from .._errors import HeadwaterError, incomplete
 from . import MAX_CONNECT_SECONDS, OpenResponse, Prepared, Response, upload_seconds
 from .connector import Connector, reached_addresses
+from .first_contact import causes
 from .network import Network
 
 NETWORK_ERRORS = (
@@ -22,6 +23,12 @@ NETWORK_ERRORS = (
     OSError,
 )
 USER_AGENT = "headwater-client"
+# aiohttp warns about more `bytes` than these in one body.
+MAX_PLAIN_BODY_BYTES = 1 << 20
+WITHOUT_TASK = (
+    "asyncio knows no running task, which aiohttp needs: "
+    "from Python 3.14 on, nest_asyncio.apply() causes that, so remove this call"
+)
 
 
 class AiohttpTransport:
@@ -61,31 +68,36 @@ class AiohttpTransport:
             async with await self._start(request) as response:
                 return Response(response.status, response.headers, await response.read())
         except NETWORK_ERRORS as error:
-            raise incomplete(_describe(error)) from None
+            failure = _without_credential(error)
+        raise failure
 
     async def open(self, request: Prepared) -> "_OpenResponse":
         try:
             return _OpenResponse(await self._start(request))
         except NETWORK_ERRORS as error:
-            raise incomplete(_describe(error)) from None
+            failure = _without_credential(error)
+        raise failure
 
     async def close(self) -> None:
         if self._lifetime:
             await self._lifetime.aclose()
 
     async def _start(self, request: Prepared) -> aiohttp.ClientResponse:
+        if not asyncio.current_task():
+            raise RuntimeError(WITHOUT_TASK)
         seconds, url = request.timeout, URL(request.url, encoded=True)
         proxy, tls = self._network.route_to(url) if self._network else (None, True)
         timeout = aiohttp.ClientTimeout(
             connect=seconds, sock_connect=MAX_CONNECT_SECONDS, sock_read=seconds
         )
+        body = request.body
         starting = self._http.request(
             request.method,
             url,
             proxy=proxy,
             ssl=tls,
             headers=request.headers,
-            data=request.body,
+            data=_LargeBody(body) if body and len(body) > MAX_PLAIN_BODY_BYTES else body,
             timeout=timeout,
             skip_auto_headers=None if "Content-Type" in request.headers else ["Content-Type"],
             allow_redirects=False,
@@ -105,6 +117,27 @@ class AiohttpTransport:
             raise
 
 
+class _LargeBody(aiohttp.Payload):
+    """Unlike a `BytesIO`, it is complete again if aiohttp repeats its request."""
+
+    def __init__(self, body: bytes) -> None:
+        super().__init__(body)
+        self._body = body
+
+    @property
+    def size(self) -> int:
+        return len(self._body)
+
+    def decode(self, encoding: str = "utf-8", errors: str = "strict") -> str:
+        return self._body.decode(encoding, errors)
+
+    async def as_bytes(self, encoding: str = "utf-8", errors: str = "strict") -> bytes:
+        return self._body
+
+    async def write(self, writer: AbstractStreamWriter) -> None:
+        await writer.write(self._body)
+
+
 class _OpenResponse(OpenResponse):
     def __init__(self, response: aiohttp.ClientResponse) -> None:
         self.status = response.status
@@ -115,7 +148,8 @@ class _OpenResponse(OpenResponse):
         try:
             return await self._response.content.readany()
         except NETWORK_ERRORS as error:
-            raise incomplete(_describe(error)) from None
+            failure = _without_credential(error)
+        raise failure
 
     def close(self) -> None:
         self._response.close()
@@ -142,9 +176,18 @@ def connector_size(http: aiohttp.ClientSession) -> float:
     return min((each for each in limits if isinstance(each, int) and each), default=math.inf)
 
 
-def _describe(error: Exception) -> str:
-    """aiohttp's errors can hold the request's headers and URL, and so its credential."""
-    if not isinstance(error, OSError):
-        return type(error).__name__
-    without_query = re.sub(r"\?\S*", "", str(error))
-    return f"{type(error).__name__}: {without_query}"
+def _without_credential(error: Exception) -> HeadwaterError:
+    """aiohttp's errors can hold the request's headers and URL, so only the system's stay chained.
+
+    Raise the result outside of the `except` block, or Python makes `error` its context.
+    """
+    text = type(error).__name__
+    if isinstance(error, OSError):
+        text += ": " + re.sub(r"\?\S*", "", str(error))
+    failure = incomplete(text)
+    for cause in [error, *causes(error)]:
+        if isinstance(cause, OSError) and not isinstance(cause, aiohttp.ClientError) and str(cause):
+            failure.__cause__ = cause
+    if failure.__cause__:
+        failure.__cause__.__cause__ = failure.__cause__.__context__ = None
+    return failure

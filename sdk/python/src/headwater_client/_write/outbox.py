@@ -2,7 +2,6 @@
 
 import asyncio
 import math
-import os
 import sys
 import weakref
 from _thread import RLock
@@ -16,6 +15,7 @@ from .._http.retries import Retries
 from .._leases import add_writer, remove_writer
 from .._messages import LENGTH_BYTES
 from .._pin import Pin
+from .._process import process_id
 from .._scheduler import GRACE_SECONDS, Signal
 from .._session import Session
 from .append import Append
@@ -25,27 +25,21 @@ from .shared_appends import store
 
 MAX_QUEUED_MESSAGES = 4096
 MAX_QUEUED_BYTES = 1 << 20
+# The limit for finalizers, which cannot wait for room.
+MAX_MESSAGES_WITHOUT_WAIT = 100_000
+# The task looks again after so long if another thread is inside `offer`.
+OFFER_SECONDS = 0.001
 EPOCH_IN_USE = (
     "an earlier writer has used this producer id and epoch, so the server has dropped messages as "
     "duplicates, and may have stored later ones: use a higher epoch"
 )
-
-_forks = 0
-
-
-def _count_fork() -> None:
-    global _forks
-    _forks += 1
-
-
-if hasattr(os, "register_at_fork"):
-    os.register_at_fork(after_in_child=_count_fork)
 
 
 class Outbox:
     """Stores messages in order and once. Only `offer` and `unsent` work outside the event loop.
 
     After a failure, nothing more is sent and each call raises the error.
+    The task never waits for the lock: a signal handler inside `offer` may wait for the loop.
     """
 
     def __init__(
@@ -61,7 +55,7 @@ class Outbox:
         self.error: Exception | None = None
         # Behind the last stored message, if that is known.
         self.offset: str | None = None
-        self._session = session
+        self.session = session
         self._address = address
         self._pin = pin
         self._producer = producer
@@ -82,28 +76,23 @@ class Outbox:
         return self._pin.incarnation
 
     def unsent(self) -> list[bytes]:
-        if self._forks != _forks:
-            return []
-        with self._lock:
-            return self._taken + self._queue
+        return self._unsent.copy() if self._process == process_id() else []
 
-    def offer(self, data: bytes) -> bool:
+    def offer(self, data: bytes, can_wait: bool = True) -> bool:
         """Queues a message unless the queue is full."""
         self._check()
+        size = LENGTH_BYTES + len(data)
         with self._lock:
             if self.error:
                 raise self.error
-            if not self._has_room(data):
+            if not (self._has_room(data) if can_wait else self._is_below_limit_without_wait()):
                 return False
-            self._queue.append(data)
-            self._queued_bytes += LENGTH_BYTES + len(data)
+            # Ctrl-C can only follow a call, so it cannot come between these three lines.
+            self._accepted_bytes += size
             self._accepted += 1
+            self._unsent.append(data)
             if not self._is_sending:
-                self._session.runtime.start_writing(self, self._start)
-                self._is_sending = True
-                if self._address.lease:
-                    self._loop = self._session.runtime.loop()
-                    add_writer(self._address.lease, self)
+                self._begin_sending()
             return True
 
     async def put(self, data: bytes) -> None:
@@ -112,7 +101,7 @@ class Outbox:
 
     async def flush(self, seconds: float = math.inf) -> None:
         """Waits for the messages that were queued before the call, but at most `seconds`."""
-        if self._forks != _forks or self.error:
+        if self._process != process_id() or self.error:
             self._check()
         accepted = self._accepted
         if self._stored < accepted:
@@ -133,20 +122,21 @@ class Outbox:
             self._task.cancel()
 
     def _empty(self) -> None:
-        self._forks = _forks
+        self._process = process_id()
         # Unlike that of `threading`, it works between threads under gevent and eventlet.
         self._lock = RLock()
         self._changed = Signal()
-        # The messages of the current request. After a failure, the queued ones too.
-        self._taken: list[bytes] = []
-        self._queue: list[bytes] = []
-        self._queued_bytes = self._accepted = self._stored = 0
+        # It begins with the messages of the current request. Only the task removes any.
+        self._unsent: list[bytes] = []
+        # Each of these totals is changed either by `offer` or by the task.
+        self._accepted = self._taken = self._stored = 0
+        self._accepted_bytes = self._taken_bytes = 0
         self._is_sending = False
         self._append: Append | None = None
         self._task: asyncio.Task[None] | None = None
 
     def _check(self) -> None:
-        if self._forks != _forks:
+        if self._process != process_id():
             # The parent process sends what was queued before the fork.
             self._empty()
         if type(self._lock) is not RLock:
@@ -157,15 +147,49 @@ class Outbox:
                 self._report.detach()
             remove_writer(self._address.lease, self)
             raise self.error
-        if self._session.is_closed:
+        if self.session.is_closed:
             raise ClientClosed
 
     def _has_room(self, data: bytes) -> bool:
-        fits = self._queued_bytes + LENGTH_BYTES + len(data) <= MAX_QUEUED_BYTES
-        return not self._queue or (fits and len(self._queue) < MAX_QUEUED_MESSAGES)
+        queued = self._accepted - self._taken
+        queued_bytes = self._accepted_bytes - self._taken_bytes
+        fits = queued_bytes + LENGTH_BYTES + len(data) <= MAX_QUEUED_BYTES
+        return not queued or (fits and queued < MAX_QUEUED_MESSAGES)
+
+    def _is_below_limit_without_wait(self) -> bool:
+        return len(self._unsent) < MAX_MESSAGES_WITHOUT_WAIT
+
+    def _begin_sending(self) -> None:
+        runtime = self.session.runtime
+        runtime.start_writing(self, self._start)
+        self._is_sending = True
+        if self.error:
+            # The task may have failed before the runtime has noted the writer.
+            runtime.end_writing(self)
+        if self._address.lease:
+            self._loop = runtime.loop()
+            add_writer(self._address.lease, self)
+
+    def _end_sending(self) -> bool:
+        """Returns false if the task has to look for messages again."""
+        if not self._lock.acquire(blocking=False):
+            return False
+        try:
+            if self._unsent and not self.error:
+                return False
+            if not self.error:
+                remove_writer(self._address.lease, self)
+            self.session.runtime.end_writing(self)
+            self._is_sending, self._task = False, None
+            if self._unsent and not self.error:
+                # A finalizer has just queued a message.
+                self._begin_sending()
+        finally:
+            self._lock.release()
+        return True
 
     async def _wait(self, condition: Callable[[], bool], seconds: float = math.inf) -> None:
-        scheduler = self._session.scheduler
+        scheduler = self.session.scheduler
         if not self._task:
             # Ctrl-C can interrupt `offer` before it has had the task started.
             scheduler.loop.call_soon(self._start)
@@ -176,7 +200,7 @@ class Outbox:
         if self._task:
             return
         try:
-            scheduler = self._session.scheduler
+            scheduler = self.session.scheduler
             self._task = scheduler.spawn(self._drain())
         except RuntimeError as error:
             self._fail(error)
@@ -185,7 +209,7 @@ class Outbox:
             scheduler.finish_before_close(self._task)
 
     async def _drain(self) -> None:
-        scheduler = self._session.scheduler
+        scheduler = self.session.scheduler
         try:
             await self._send_all()
         except asyncio.CancelledError:
@@ -198,24 +222,33 @@ class Outbox:
 
     async def _send_all(self) -> None:
         await self._fetch_head()
-        # An append that was cancelled keeps its producer, so that the server stores it once.
-        while append := self._append or self._next_append():
-            self._append = append
-            await self._store(append)
-            self._append, count = None, len(append.messages)
-            if self._producer:
-                self._producer = self._producer._replace(seq=self._producer.seq + count)
-            self._stored += count
+        while True:
+            # An append that was cancelled keeps its producer, so that the server stores it once.
+            if append := self._append or self._next_append():
+                await self._send(append)
+            elif self._end_sending():
+                return
+            else:
+                await asyncio.sleep(OFFER_SECONDS)
+
+    async def _send(self, append: Append) -> None:
+        self._append = append
+        await self._store(append)
+        self._append, count = None, len(append.messages)
+        if self._producer:
+            self._producer = self._producer._replace(seq=self._producer.seq + count)
+        del self._unsent[:count]
+        self._stored += count
 
     async def _store(self, append: Append) -> None:
-        appended = await store(self._session, append, self._retries)
+        appended = await store(self.session, append, self._retries)
         end: str | None = appended.offset
         known = self._known_end, self._known_records
         if self._producer and repeats_earlier_writer(append, appended.offset, *known):
             error = HeadwaterError(EPOCH_IN_USE, 403, "PRODUCER_FENCED")
             raise naming_stream(error, self._address.full_name)
         if appended.duplicate:
-            end = await end_of_duplicate(self._session, append, self._known_end)
+            end = await end_of_duplicate(self.session, append, self._known_end)
         self.offset = end
         self._known_end = end
 
@@ -233,7 +266,7 @@ class Outbox:
             try:
                 head = Request("HEAD", self._address.path)
                 retries = Retries(self._retries.seconds, is_background=True)
-                response = await self._session.request(head, retries, self._pin)
+                response = await self.session.request(head, retries, self._pin)
                 self._known_end = response.headers.get("Stream-Next-Offset")
                 self._known_records = number_in(response, "Stream-Record-Next")
             except HeadwaterError as error:
@@ -241,15 +274,9 @@ class Outbox:
                     raise
 
     def _take(self) -> list[bytes]:
-        with self._lock:
-            messages, self._queue, self._queued_bytes = self._queue, [], 0
-            if not self.error:
-                self._taken = messages
-            if not messages:
-                self._is_sending, self._task = False, None
-                if not self.error:
-                    remove_writer(self._address.lease, self)
-                self._session.runtime.end_writing(self)
+        messages = [] if self.error else self._unsent.copy()
+        self._taken += len(messages)
+        self._taken_bytes += LENGTH_BYTES * len(messages) + sum(map(len, messages))
         self._changed.notify()
         return messages
 
@@ -260,19 +287,16 @@ class Outbox:
             self._fail(error)
 
     def _fail(self, error: Exception) -> None:
-        with self._lock:
-            if not self.error and (lost := self._accepted - self._stored):
-                # It is logged when the writer or the program ends, unless a call has raised it.
-                text = f"{lost} queued messages may be missing in {self._address.path}: {error}"
-                if isinstance(error, ClientClosed) or self._session.runtime.is_exiting():
-                    log.error("%s", text)
-                else:
-                    self._report = weakref.finalize(self, log.error, "%s", text)
-                    if multiprocessing := sys.modules.get("multiprocessing.util"):
-                        # Its processes end without `atexit`.
-                        multiprocessing.Finalize(self, self._report, exitpriority=0)
-            self.error = self.error or error
-            self._taken = self._taken + self._queue
-            self._queue, self._queued_bytes, self._append = [], 0, None
-            self._session.runtime.end_writing(self)
+        if not self.error and (lost := len(self._unsent)):
+            # It is logged when the writer or the program ends, unless a call has raised it.
+            text = f"{lost} queued messages may be missing in {self._address.path}: {error}"
+            if isinstance(error, ClientClosed) or self.session.runtime.is_exiting():
+                log.error("%s", text)
+            else:
+                self._report = weakref.finalize(self, log.error, "%s", text)
+                if multiprocessing := sys.modules.get("multiprocessing.util"):
+                    # Its processes end without `atexit`.
+                    multiprocessing.Finalize(self, self._report, exitpriority=0)
+        self.error, self._append = self.error or error, None
+        self.session.runtime.end_writing(self)
         self._changed.notify()
