@@ -10,6 +10,7 @@ from tests.deploy.rendering import ROOT, image
 DOCKERFILE = ROOT / "deploy/Dockerfile"
 UNIT = ROOT / "deploy/headwater.service"
 SOCKET = ROOT / "deploy/headwater.socket"
+BACKUP = sorted(ROOT.glob("deploy/headwater-backup.*"))
 
 
 class Dockerfile(unittest.TestCase):
@@ -40,9 +41,9 @@ class Unit(unittest.TestCase):
 
     @unittest.skipUnless(shutil.which("systemd-analyze"), "systemd-analyze is not here")
     def test_systemd_understands_it(self):
-        result = subprocess.run(["systemd-analyze", "verify", "--man=no", UNIT, SOCKET],
+        result = subprocess.run(["systemd-analyze", "verify", "--man=no", UNIT, SOCKET, *BACKUP],
                                 capture_output=True, text=True)
-        ours = [line for line in result.stderr.splitlines() if "headwater." in line
+        ours = [line for line in result.stderr.splitlines() if "headwater" in line
                 and "is not executable" not in line]
         self.assertEqual(ours, [])
 

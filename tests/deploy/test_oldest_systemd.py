@@ -21,10 +21,11 @@ DIRECTIVES = set(re.findall(r"\w+", """
     RestrictAddressFamilies RestrictNamespaces RestrictRealtime RestrictSUIDSGID StateDirectory
     StateDirectoryMode SystemCallArchitectures SystemCallFilter UMask User
     MemoryHigh MemoryMax
+    ExecStartPre Nice OnCalendar Persistent PrivateNetwork ReadWritePaths
 """))
 #: The same for the values of directives to which later versions have added some.
 VALUES = {
-    "Type": {"notify"},
+    "Type": {"notify", "oneshot"},
     "PrivateTmp": {"yes"},
     "ProtectControlGroups": {"yes"},
     "ProtectHostname": {"yes"},

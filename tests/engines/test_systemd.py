@@ -69,6 +69,7 @@ class Systemd(unittest.TestCase):
         self.type(manual.script(manual.INSTALL, package))
         self.assertEqual(self.type("headwater check"), "ready")
         self.assertIn("ready\nhello", self.type(f"cd\n{manual.operations()}"))
+        self.assertEqual(self.type("systemctl is-active headwater-backup.timer"), "active")
         self.assertIn("strict-memory = true", self.type("headwater config show"))
 
     def test_the_manual_with_the_tarball(self):
@@ -103,6 +104,38 @@ class Systemd(unittest.TestCase):
         self.type(upgrade)
         self.machine.wait_for("headwater check")
         self.assertNotEqual(self.property("MainPID"), running)
+
+    def test_a_backup_fails_visibly_unless_another_disk_is_mounted(self):
+        self.install()
+        for prepare, cause in [
+            ("true", "no disk is mounted"),
+            ("mkdir /backup", "no disk is mounted"),
+            ("mkdir /srv/same; mount --bind /srv/same /backup", "on the same file system"),
+        ]:
+            self.type(prepare)
+            self.machine.error_of("systemctl start headwater-backup")
+            self.assertIn("headwater-backup.service", self.type("systemctl --failed"))
+            self.machine.wait_for(f"journalctl -u headwater-backup | grep '{cause}'")
+            self.type("test ! -e /backup/headwater")
+        self.type("mount -t tmpfs tmpfs /backup; systemctl start headwater-backup")
+        self.assertNotIn("headwater-backup.service", self.type("systemctl --failed"))
+
+    def test_the_timer_repeats_the_backup_which_replaces_a_lost_disk(self):
+        self.install()
+        self.type("mkdir /backup; mount -t tmpfs tmpfs /backup; headwater bucket create demo")
+        often = "/etc/systemd/system/headwater-backup.timer.d/often.conf"
+        self.type(f"install -D -m 644 <(cat) {often}", "[Timer]\nOnCalendar=*:*:0/3\nAccuracySec=1\n")
+        self.type("systemctl daemon-reload; systemctl enable --now headwater-backup.timer")
+        for name in ("first", "second"):
+            self.type(f"headwater create demo/{name} --content-type text/plain --data {name}")
+            self.machine.wait_for(f"headwater inspect streams /backup/headwater | grep {name}")
+        self.type("""
+            systemctl stop headwater-backup.timer headwater-backup headwater
+            rm -r /var/lib/headwater
+            headwater restore /backup/headwater /var/lib/headwater
+            systemctl start headwater
+        """)
+        self.assertEqual(self.type("headwater read demo/second"), "second")
 
     def test_a_restart_with_a_broken_configuration_fails_and_is_not_repeated(self):
         self.install()

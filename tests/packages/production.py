@@ -13,6 +13,7 @@ from tests.stores import stores
 #: A block of commands, or a command in a sentence.
 COMMANDS = re.compile(r"^ *```sh\n(.*?)^ *```$|`((?:headwater|systemctl) [^`]+)`", re.M | re.S)
 SAVED_KEY = "$(grep -o 'hw_.*' /root/first-key)"
+MOUNT_A_DISK = "mkdir -p /backup; mount -t tmpfs tmpfs /backup"
 #: Leaves the secret that the runbook redacts, in a stream and in a chat.
 LEAK_A_SECRET = """
 printf hunter2 > /root/secret
@@ -28,7 +29,7 @@ def script_of(page):
 
 
 def operations():
-    script = script_of("docs/operations.md")
+    script = f"{MOUNT_A_DISK}\n{script_of('docs/operations.md')}"
     return script.replace("--label operator", "--label operator > /root/first-key")
 
 
