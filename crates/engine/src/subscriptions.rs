@@ -5,7 +5,7 @@
 //! ```text
 //! commit ─► changed streams ─► pending.rs ─┬─► timer ─► advance ─┬─► event in the wake stream
 //!                                          │                     └─► queue.rs ─► webhook request
-//!                                          └─► pool_queue.rs ─► waiting claim
+//!                                          └─► pool.rs ─► waiting claim
 //! ```
 
 mod delivery;
@@ -17,13 +17,6 @@ mod patterns;
 mod pending;
 mod pending_messages;
 mod pool;
-mod pool_acks;
-mod pool_alarms;
-mod pool_claims;
-mod pool_lag;
-mod pool_queue;
-mod pool_stalls;
-mod pool_views;
 mod positions;
 mod queue;
 mod requests;
@@ -56,10 +49,7 @@ use self::patterns::PatternIndex;
 use self::pending::{FanOut, Pending};
 pub use self::pending_messages::{PendingMessages, Uncounted};
 use self::pool::Pool;
-pub use self::pool_acks::AckedLeases;
-pub use self::pool_claims::{PoolWake, WaitingClaim};
-pub use self::pool_stalls::LastStall;
-pub use self::pool_views::{PoolStats, PoolStream};
+pub use self::pool::{AckedLeases, LastStall, PoolStats, PoolStream, PoolWake, WaitingClaim};
 pub use self::positions::Unlocated;
 use self::queue::DeliveryQueue;
 use self::retries::Deferral;
@@ -125,8 +115,7 @@ struct Tracker {
     usage: Arc<Usage>,
     incoming: Arc<Incoming>,
     limits: SubscriptionLimits,
-    /// Changes with each random number.
-    seed: u128,
+    random: Random,
     buckets: HashMap<BucketId, TrackedBucket>,
     tracked: HashMap<SubscriptionNo, Tracked, IdHash>,
     last_no: SubscriptionNo,
@@ -148,6 +137,20 @@ struct Tracker {
     counts: SubscriptionCounts,
     /// Whether [`crate::Engine::allow_alarms`] has succeeded since the start.
     accepts_alarms: bool,
+}
+
+/// Random numbers that follow from a seed.
+struct Random {
+    seed: u128,
+}
+
+impl Random {
+    fn next(&mut self) -> u64 {
+        self.seed = self.seed.wrapping_add(1 << 64);
+        let mut bytes = [0; 8];
+        blake3::Hasher::new().update(&self.seed.to_le_bytes()).finalize_xof().fill(&mut bytes);
+        u64::from_le_bytes(bytes)
+    }
 }
 
 /// The subscriptions of one bucket.
@@ -236,7 +239,7 @@ impl Subscriptions {
             usage,
             incoming: Arc::clone(&incoming),
             limits: SubscriptionLimits::default(),
-            seed,
+            random: Random { seed },
             buckets: HashMap::new(),
             tracked: HashMap::default(),
             last_no: SubscriptionNo(0),
@@ -470,13 +473,6 @@ impl Tracker {
         refreshed.ok()
     }
 
-    fn random(&mut self) -> u64 {
-        self.seed = self.seed.wrapping_add(1 << 64);
-        let mut bytes = [0; 8];
-        blake3::Hasher::new().update(&self.seed.to_le_bytes()).finalize_xof().fill(&mut bytes);
-        u64::from_le_bytes(bytes)
-    }
-
     /// Submits a command. Its result is not durable yet.
     fn submit(
         &mut self,
@@ -496,7 +492,7 @@ impl Tracker {
         if matches!(&verb, Verb::Seek(to) if self.seek_sets_first_alarm(name, to, links)) {
             return Ok(Err(SubscriptionRefusal::OlderNode.into()));
         }
-        let random = self.random();
+        let random = self.random.next();
         let command =
             SubscriptionCommand { name: name.clone(), verb, random, subscriptions, links };
         let outcome = self

@@ -5,7 +5,7 @@
 use std::sync::Arc;
 
 use super::alarm::ChangedAlarms;
-use super::progress::{STALLS_DELAYED, delay_ms};
+use super::progress::STALLS_DELAYED;
 use super::{Ack, Fence, Position};
 use crate::entry::SubscriptionChange as Change;
 use crate::ids::{Offset, StreamId};
@@ -38,12 +38,6 @@ pub struct Offer {
 /// Whether a stream has failed often enough for a delay, and for the status `failed`.
 pub fn is_failing(stalls: u64) -> bool {
     stalls >= STALLS_DELAYED
-}
-
-/// How long a stream waits for its next wake after this many stalls, in milliseconds. Streams that
-/// have crashed together must come apart, so the delays are not aligned to shared times.
-pub fn stall_delay_ms(stalls: u64, random: u64) -> Option<u64> {
-    Some(delay_ms(stalls.checked_sub(STALLS_DELAYED)?, random))
 }
 
 impl State {

@@ -67,7 +67,7 @@ impl Subscriptions {
         };
         // An answer after the end of its lease shows that the receiver cannot take more.
         if has_earned_turns && recorded.is_some() {
-            let random = tracker.random();
+            let random = tracker.random.next();
             tracker.failing.note_success(&url, random, self.clock.now().node);
         }
         if let Some(tracked) = recorded.and(tracker.tracked.get_mut(&no)) {

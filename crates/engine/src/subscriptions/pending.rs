@@ -11,7 +11,7 @@ use headwater_core::values::Tail;
 
 use super::discarded::{CursorKey, EndedCursor, first_counted};
 use super::expiries::Expiries;
-use super::pool_queue::Place;
+use super::pool::Place;
 use super::{SubscriptionNo, Tracked, Tracker};
 use crate::shards::Shards;
 
@@ -369,7 +369,7 @@ impl Tracker {
             let Some(before) = before else { return self.queue_new(no, &link.name, place) };
             if has_messages && !before.has_messages {
                 // The delay after a failed alarm must not hold a message back.
-                self.pool(no)?.queue.end_delay(id);
+                self.pool(no)?.end_delay(id);
             }
             return Some(());
         }

@@ -5,17 +5,16 @@ use std::cell::Cell;
 use std::sync::Arc;
 
 use headwater_core::command::{Command, Decision, Undecided};
-use headwater_core::ids::{NodeTime, Offset, StreamId, StreamName, SubscriptionName};
+use headwater_core::ids::{Offset, StreamId, StreamName, SubscriptionName};
 use headwater_core::refusal::{Refusal, SubscriptionRefusal};
 use headwater_core::subscription::{
-    Ack, Fence, LinkStart, Position, SubscriptionCommand, Update, Verb,
+    Ack, Fence, LeaseEnd, LinkStart, Position, SubscriptionCommand, Update, Verb,
 };
 use headwater_core::values::{Definition, Secret, Subscription, SubscriptionConfig, Tail};
 use headwater_os::random;
 use headwater_storage::Use;
 
 use super::links::{Acknowledged, Wake};
-use super::pool::LeaseEnd;
 use super::scan::SCAN_PAGE;
 use super::{SubscriptionNo, Subscriptions, Tracker};
 use crate::{DurableResult, EngineError, PendingOutcome, Recording, SubmitOptions};
@@ -113,7 +112,7 @@ impl Subscriptions {
         let verb = |_: &mut Tracker, _| Verb::Update(update);
         self.change(name, recording, verb, |tracker, no| {
             if let Some(pool) = tracker.pool(no).filter(|_| ends_pool_delays) {
-                pool.queue.end_delays(NodeTime(u64::MAX));
+                pool.end_all_delays();
             }
             if ends_delays {
                 tracker.reset_expiry_count(no);

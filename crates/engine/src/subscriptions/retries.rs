@@ -58,7 +58,7 @@ impl Tracker {
             let now = self.clock.now().node;
             let progress = self.progress(no)?;
             if progress.has_longest_delay() && progress.retry_at <= now {
-                let until = now.plus(self.random() % SHARED_PERIOD_MS);
+                let until = now.plus(self.random.next() % SHARED_PERIOD_MS);
                 self.defer(no, Deferral { until, retry: None });
             }
         }
@@ -71,7 +71,7 @@ impl Tracker {
         // A repeated `Retry-After` can go on without end, so it has to share commits.
         let is_urgent = self.failing.is_new_retry_after(no, failure);
         let until = if is_urgent { now } else { of.record_at(now) };
-        let retry = Some(of.retry(failure, self.random(), now));
+        let retry = Some(of.retry(failure, self.random.next(), now));
         self.defer(no, Deferral { until, retry });
         if until <= now {
             self.end_deferral(no);

@@ -12,7 +12,7 @@ use headwater_core::subscription::{Link, LinkPage, Quota};
 use headwater_core::values::{Definition, Progress, WebhookKey};
 
 use super::expiries::Expiries;
-use super::pool_views::PoolStats;
+use super::pool::PoolStats;
 use super::scan::SCAN_PAGE;
 use super::{SubscriptionCounts, Subscriptions, Tracked};
 use crate::DurableResult;
@@ -103,11 +103,11 @@ impl Subscriptions {
                 .and_then(|tracked| tracked.pending.expiries())
                 .filter(|_| pending_streams > 0);
             let pool = tracked.and_then(|tracked| tracked.pool.as_ref());
-            let failing = pool.and_then(|pool| pool.stalls.describe());
+            let failing = pool.and_then(|pool| pool.last_error());
             let problem = limit_error.or(error).or(failing.as_deref());
             let will_retry = pending_streams > 0 && progress.problem().is_some();
             let next_attempt = match pool {
-                Some(pool) => pool.queue.next_delay_end(),
+                Some(pool) => pool.next_attempt(),
                 None => progress.next_attempt().filter(|_| will_retry),
             };
             SubscriptionStatus {
@@ -118,7 +118,7 @@ impl Subscriptions {
                 next_attempt,
                 leased_streams: found.leases.count(),
                 alarms: found.alarms.len(),
-                alarm_late_ms: pool.and_then(|pool| pool.alarms.late_ms(self.clock.now().wall)),
+                alarm_late_ms: pool.and_then(|pool| pool.alarm_late_ms(self.clock.now().wall)),
                 has_failed: problem.is_some() || expiries.is_some_and(Expiries::are_repeated),
                 last_error: describe(problem, expiries.and_then(Expiries::newest_suspect)),
                 last_response: tracked

@@ -86,7 +86,7 @@ pub(crate) async fn read(engine: &EngineHandle, call: Call<'_>, bucket: BucketId
 }
 
 /// Reads those of the streams whose messages are at hand, for the response to another request.
-/// Returns the text `{"streams":[…]}`, and the memory that was reserved for it.
+/// Returns the JSON array of their entries, and the memory that was reserved for it.
 pub(super) async fn read_at_hand(
     engine: &EngineHandle,
     app: &Arc<App>,
@@ -96,7 +96,7 @@ pub(super) async fn read_at_hand(
 ) -> Result<(Bytes, MemoryPermit), Failure> {
     let reads = app.permissions(engine, head).reads(reads, engine.same_bucket(bucket)).await?;
     let (mut reader, bytes) = (Reader::new(engine, app, bucket, reads), app.config.read_page_bytes);
-    let page = page::read(&mut reader, Entries::AtHand, Framing::Object, bytes).await?;
+    let page = page::read(&mut reader, Entries::AtHand, Framing::Array, bytes).await?;
     reader.count_streams(head, page.with_messages).await;
     Ok((page.text, page.memory))
 }

@@ -10,6 +10,7 @@ mod pending_messages;
 mod permissions;
 mod pool;
 mod positions;
+mod sender;
 pub(crate) mod show;
 mod token_check;
 mod unsent;

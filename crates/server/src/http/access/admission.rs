@@ -11,6 +11,7 @@ use http::{HeaderValue, StatusCode};
 
 use super::Access;
 use super::permission::Permission;
+use super::rate::Identified;
 use crate::auth::{
     CredentialWatch, Decision, Denied, ForbiddenReason, InvalidReason, KeyName, Principal,
     SharesEnd, link,
@@ -68,6 +69,18 @@ impl Access {
         }
 
         admitted
+    }
+
+    /// Checks the credential of a request whose route leaves that to its handler, which has found no
+    /// token of a wake. Scope streams do not count. A denial is returned as a value.
+    pub(crate) async fn identify_subscriber(&self, head: &Head) -> Result<Identified, Failure> {
+        // The request has its permit, and a live read takes none.
+        let (target, permission) = (head.valid_target()?, Permission::Subscribe);
+        let admitted = match self.authorize(head, target, permission, true).await? {
+            Admission::Decided(admitted) => admitted,
+            Admission::Undecided(sender) => self.decide(head, target, permission, true, sender)?,
+        };
+        Ok(admitted.principal)
     }
 
     /// Like [`Self::authorize`], with the known keys only.

@@ -40,6 +40,17 @@ pub(crate) fn json_text(value: &impl Serialize) -> String {
     serde_json::to_string(value).expect("all keys in responses are strings")
 }
 
+/// A JSON object whose values are encoded already. Its names need no escapes.
+pub(crate) fn json_object(members: &[(&'static str, &[u8])]) -> Vec<u8> {
+    let mut parts: Vec<&[u8]> = vec![b"{"];
+    for (index, (name, value)) in members.iter().enumerate() {
+        let opening: &[u8] = if index == 0 { b"\"" } else { b",\"" };
+        parts.extend([opening, name.as_bytes(), b"\":", value]);
+    }
+    parts.push(b"}");
+    parts.concat()
+}
+
 /// Like [`json`], with a body that is encoded already.
 pub(crate) fn json_body(status: StatusCode, body: Body) -> Reply {
     uncached(status, "application/json", body)

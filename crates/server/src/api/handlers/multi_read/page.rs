@@ -70,7 +70,9 @@ pub(super) enum Entries {
 pub(super) enum Framing {
     /// One JSON object.
     Object,
-    /// SSE events, each with such an object.
+    /// Only the array of its entries.
+    Array,
+    /// SSE events, each with one object.
     Events,
 }
 
@@ -174,10 +176,15 @@ pub(super) async fn read(
     let written: Vec<&Entry<'_>> = entries.iter().filter(|entry| entry.is_among(which)).collect();
     let has_entries = !written.is_empty();
     let parts = written.iter().map(|entry| (*entry, entry.all_messages()));
-    let whole = object(engine, parts, usize::try_from(bytes).unwrap_or(0));
+    let capacity = usize::try_from(bytes).unwrap_or(0);
     let text = match framing {
-        Framing::Object => whole.into(),
-        Framing::Events => events::write(engine, &written, which, &whole),
+        Framing::Object => object(engine, parts, capacity).into(),
+        Framing::Array => {
+            let mut out = Vec::with_capacity(capacity);
+            write_array(engine, parts, &mut out);
+            out.into()
+        }
+        Framing::Events => events::write(engine, &written, which, &object(engine, parts, capacity)),
     };
     entries.iter_mut().for_each(Entry::advance);
     Ok(MultiPage {
@@ -198,15 +205,25 @@ fn object<'a>(
     capacity: usize,
 ) -> Vec<u8> {
     let mut out = Vec::with_capacity(capacity);
-    out.extend_from_slice(b"{\"streams\":[");
+    out.extend_from_slice(b"{\"streams\":");
+    write_array(engine, parts, &mut out);
+    out.push(b'}');
+    out
+}
+
+fn write_array<'a>(
+    engine: &EngineHandle,
+    parts: impl IntoIterator<Item = (&'a Entry<'a>, Range<usize>)>,
+    out: &mut Vec<u8>,
+) {
+    out.push(b'[');
     for (index, (entry, messages)) in parts.into_iter().enumerate() {
         if index > 0 {
             out.push(b',');
         }
-        entry.write(engine, messages, &mut out);
+        entry.write(engine, messages, out);
     }
-    out.extend_from_slice(b"]}");
-    out
+    out.push(b']');
 }
 
 /// Runs `all` reads, and drops those that stall. Each returns whether its entry has news.

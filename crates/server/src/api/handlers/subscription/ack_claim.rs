@@ -26,7 +26,7 @@ use crate::node::OwnerHandle;
 const PENDING_BYTES_MAX: u64 = 64 * 1024;
 
 /// A page without entries.
-const NO_STREAMS: &[u8] = br#"{"streams":[]}"#;
+const NO_STREAMS: &[u8] = b"[]";
 
 /// Counts the claim of an authenticated worker in the rate limit of its bucket, and returns whether
 /// that allows it. The admission has not seen the credential, so it has counted only the client.
@@ -54,17 +54,14 @@ pub(super) async fn reply(
         .unwrap_or_else(|| (Bytes::from_static(NO_STREAMS), MemoryPermit::default()));
     let (results, wakes) =
         (respond::json_text(&results), respond::json_text(&wakes.unwrap_or_default()));
-    // Messages are copied as they are stored, so the text of their page ends this object.
-    let parts = [
-        br#"{"results":"#,
-        results.as_bytes(),
-        br#","wakes":"#,
-        wakes.as_bytes(),
-        b",",
-        &streams[1..],
-    ];
+    // Messages are copied as they are stored.
+    let text = respond::json_object(&[
+        ("results", results.as_bytes()),
+        ("wakes", wakes.as_bytes()),
+        ("streams", &streams),
+    ]);
     // It is not compressed, since it has tokens beside messages that others have written.
-    respond::json_body(StatusCode::OK, Body::Full(memory.fit(parts.concat().into())))
+    respond::json_body(StatusCode::OK, Body::Full(memory.fit(text.into())))
 }
 
 /// The page with the messages of the wakes that [`first_read`] allows, as far as they fit.

@@ -1,28 +1,21 @@
 //! The acks and releases of a pool's workers (`protocol.md` §25.9). Each needs the token of its
 //! wake, or a credential that may claim. One request can have many.
 
-use std::sync::Arc;
-
 use headwater_contract::{AckResult, WakeResult, WakeResults};
 use headwater_core::ids::{Offset, StreamName, SubscriptionName};
-use headwater_core::invalid::{Invalid, code};
-use headwater_core::refusal::{Refusal, SubscriptionRefusal};
+use headwater_core::refusal::Refusal;
 use headwater_core::subscription::{Ack, AlarmChange, Position};
 use headwater_core::wire::subscription::WakeBodies;
 use headwater_engine::{AckedLeases, Acknowledged, wait_for_disk};
 use http::StatusCode;
 
-use super::access::visible_subscription;
-use super::permissions::SubscriberPermissions;
 use super::positions::{locate_all, refuse_acks_in_release, without_replaced};
-use super::token_check::{bearer_of, check_fence, verify_token};
+use super::sender::authorize;
+use super::token_check::bearer_of;
 use super::unsent::Unsent;
-use super::{ack_claim, allow_alarms, or_refuse, read_body, settle_changes};
-use crate::api::{App, Call};
-use crate::auth::Principal;
+use super::{ack_claim, allow_alarms, read_body, settle_changes};
+use crate::api::Call;
 use crate::common::limits::RateLimited;
-use crate::http::access::admission::{Admission, Admitted};
-use crate::http::access::permission::Permission;
 use crate::http::{Failure, HandlerResult, Head, Reply, respond};
 use crate::node::OwnerHandle;
 use crate::node::wake::token;
@@ -123,61 +116,6 @@ pub(super) async fn release(
         Ok(AckResult { ok: true, next_wake: result?.next_wake, skipped: Vec::new() })
     });
     reply(results, bodies.is_list, StatusCode::NO_CONTENT)
-}
-
-/// Who has sent an ack or a release.
-enum Sender {
-    /// It has the token of the wake with this generation.
-    Wake(u64),
-    /// It may claim, and so act on all wakes. Without authentication, it has no principal.
-    Worker(Option<Arc<Principal>>),
-}
-
-impl Sender {
-    /// Checks that a token is sent only for its own wake.
-    fn check(&self, bodies: &WakeBodies) -> Result<(), Failure> {
-        let Self::Wake(generation) = *self else { return Ok(()) };
-        if bodies.claim.is_some() {
-            let detail = "the token of a wake cannot claim: send the credential of the worker";
-            return Err(Invalid::new(code::INVALID_REQUEST, detail).into());
-        }
-        Ok(bodies.acks.iter().try_for_each(|ack| check_fence(generation, &ack.fence))?)
-    }
-
-    fn principal(self) -> Option<Arc<Principal>> {
-        if let Self::Worker(principal) = self { principal } else { None }
-    }
-}
-
-async fn authorize(
-    owner: &OwnerHandle,
-    app: &App,
-    head: &Head,
-    name: &SubscriptionName,
-) -> Result<Sender, Failure> {
-    if token::is_token(bearer_of(head)) {
-        return verify_token(owner, &app.access, head, name, false).await.map(Sender::Wake);
-    }
-    // The request has its permit, and a live read takes none.
-    let (target, permission) = (head.valid_target()?, Permission::Subscribe);
-    let Admitted { principal, .. } =
-        match app.access.authorize(head, target, permission, true).await? {
-            Admission::Decided(admitted) => admitted,
-            Admission::Undecided(sender) => {
-                app.access.decide(head, target, permission, true, sender)?
-            }
-        };
-    let sender = match principal {
-        Ok(sender) => sender,
-        // As for the other types, so that the refusal does not reveal the pool.
-        Err(denial) if denial.summary().status.is_client_error() => {
-            return or_refuse(owner, Err(SubscriptionRefusal::TokenInvalid.into())).await;
-        }
-        Err(unchecked) => return Err(unchecked),
-    };
-    let permissions = SubscriberPermissions::of_sender(app, sender.as_deref());
-    visible_subscription(owner, permissions, name).await?;
-    Ok(Sender::Worker(sender))
 }
 
 fn all_offsets(acks: &[Ack]) -> Vec<(StreamName, Offset)> {

@@ -4,13 +4,14 @@
 use headwater_core::ids::{Offset, StreamId, StreamName, SubscriptionName, WallTime};
 use headwater_core::refusal::{Refusal, SubscriptionRefusal};
 use headwater_core::state::Now;
-use headwater_core::subscription::{Ack, Alarm, Offer, PoolClaim, Position, Verb};
+use headwater_core::subscription::{
+    Ack, Alarm, EndedTurn, LeaseEnd, Offer, PoolClaim, Position, Verb,
+};
 use headwater_core::values::{StreamLease, Subscription};
 
-use super::links::Acknowledged;
-use super::pool::{LeaseEnd, Pool};
-use super::pool_claims::PoolWake;
-use super::{SubscriptionNo, Subscriptions, Tracker};
+use super::claims::PoolWake;
+use crate::subscriptions::links::Acknowledged;
+use crate::subscriptions::{SubscriptionNo, Subscriptions, Tracker};
 use crate::{DurableResult, EngineError};
 
 /// The result of the acks or releases of one request.
@@ -88,7 +89,12 @@ impl<'a> AcceptedAck<'a> {
         self.new_alarm.is_some() && self.new_alarm != self.old_alarm
     }
 
-    /// Whether the ack clears or postpones a due alarm, which is progress.
+    /// Whether the ack ends the stalls of its stream.
+    fn is_progress(&self, now: WallTime) -> bool {
+        self.cursor.is_some() || self.handles_alarm(now)
+    }
+
+    /// Whether the ack clears or postpones a due alarm.
     fn handles_alarm(&self, now: WallTime) -> bool {
         self.old_alarm.is_some_and(|at| Alarm::new(at, now).is_handled_by(self.new_alarm))
     }
@@ -117,7 +123,7 @@ impl Tracker {
         let Now { node: now, wall, .. } = self.clock.now();
         if let Some(pool) = self.pool(no) {
             for AcceptedAck { lease, .. } in &accepted {
-                pool.deadlines.set(lease.generation, now.plus(lease.ttl_ms));
+                pool.extend_lease(lease, now);
             }
         }
         let mut offer = claim.and_then(|claim| self.offer_after(no, claim, &accepted, wall));
@@ -144,12 +150,12 @@ impl Tracker {
         accepted: AcceptedAck<'_>,
         now: WallTime,
     ) -> Acknowledged {
-        let handles_alarm = accepted.handles_alarm(now);
-        let AcceptedAck { lease, cursor, old_alarm, new_alarm, end, skipped, .. } = accepted;
+        let (handles_alarm, is_progress) = (accepted.handles_alarm(now), accepted.is_progress(now));
+        let AcceptedAck { lease, old_alarm, new_alarm, end, skipped, .. } = accepted;
         if handles_alarm && let Some(pool) = self.pool(no) {
             pool.alarms.handled_by.insert(lease.generation);
         }
-        if cursor.is_some() || handles_alarm {
+        if is_progress {
             self.acknowledged(no, &[lease.tail.stream]);
         } else if new_alarm != old_alarm {
             self.check(no, lease.tail.stream);
@@ -176,7 +182,7 @@ impl Tracker {
         Some(self.offer(no, claim, &share)).filter(|offer| !offer.streams.is_empty())
     }
 
-    /// The stream that [`Self::note_lease_end`] will queue without a delay after this ack.
+    /// The stream that will be ready because this ack ends its lease.
     fn ready_after(
         &self,
         no: SubscriptionNo,
@@ -197,14 +203,11 @@ impl Tracker {
             return None;
         }
         let link = self.with_stored(no, |pool| pool.link_at(&tail))??;
-        let Pool { stalls, alarms, .. } = tracked.pool.as_deref()?;
-        let is_progress = moved.is_some() || accepted.handles_alarm(now);
-        let had_progress =
-            lease.has_moved_to(link.acked) || alarms.handled_by.contains(&lease.generation);
-        let stalls = if is_progress { 0 } else { stalls.count(tail.stream) };
-        let skips_delay =
-            is_alarm_due && lease.has_only_newer_messages(moved.or(link.acked), tail.offset);
-        let is_delayed = end.causes_delay(is_progress || had_progress, stalls) && !skips_delay;
-        ((link.has_pending() || is_alarm_due) && !is_delayed).then_some(tail.stream)
+        let cursor = moved.or(link.acked);
+        let mut turn = tracked.pool.as_ref()?.ended_turn(lease, end, cursor, tail.offset);
+        turn.has_handled_alarm |= accepted.handles_alarm(now);
+        let earlier_stalls = if accepted.is_progress(now) { 0 } else { turn.earlier_stalls };
+        let turn = EndedTurn { is_alarm_due, earlier_stalls, ..turn };
+        ((link.has_pending() || is_alarm_due) && !turn.is_delayed()).then_some(tail.stream)
     }
 }

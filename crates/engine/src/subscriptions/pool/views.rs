@@ -11,8 +11,8 @@ use headwater_core::refusal::Refusal;
 use headwater_core::subscription::{Link, LinkType};
 use headwater_core::values::Subscription;
 
-use super::pool_stalls::{LastStall, Stalls};
-use super::{Subscriptions, Tracker};
+use super::stalls::{LastStall, Stalls};
+use crate::subscriptions::{Subscriptions, Tracker};
 
 /// The state of one stream in a pool.
 #[derive(Debug, Clone)]
@@ -110,7 +110,7 @@ impl Tracker {
         Some(&self.tracked.get(&self.number(name)?)?.pool.as_ref()?.stalls)
     }
 
-    pub(super) fn pool_stats(&self) -> PoolStats {
+    pub(in crate::subscriptions) fn pool_stats(&self) -> PoolStats {
         let (mut stats, now) = (PoolStats::default(), self.clock.now());
         for tracked in self.tracked.values() {
             let Some(pool) = &tracked.pool else { continue };

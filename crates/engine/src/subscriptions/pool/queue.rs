@@ -20,10 +20,10 @@ use crate::timers::Timers;
 
 /// A place in the queue: since when a stream waits. The log orders those of one millisecond.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct Place {
-    pub(super) since: NodeTime,
-    pub(super) lsn: Lsn,
-    pub(super) stream: StreamId,
+pub(in crate::subscriptions) struct Place {
+    pub(in crate::subscriptions) since: NodeTime,
+    pub(in crate::subscriptions) lsn: Lsn,
+    pub(in crate::subscriptions) stream: StreamId,
 }
 
 /// The claims that wait for the streams of one pool. One of them is woken at a time, and it wakes
@@ -95,6 +95,13 @@ impl PoolQueue {
         let share = (self.ready.len() + returning.len()).div_ceil(claims).min(limit);
         let ready = self.ready.iter().map(|place| place.stream);
         ready.chain(returning.iter().copied()).take(share).collect()
+    }
+
+    /// Lets a waiting claim try again, if there is a stream for it.
+    pub(super) fn wake_claim_if_ready(&self) {
+        if !self.ready.is_empty() {
+            self.claims.turn.notify_one();
+        }
     }
 
     pub(super) fn ready_count(&self) -> usize {

@@ -54,14 +54,14 @@ impl Stalls {
         Self { streams, failing, last, usage }
     }
 
-    /// Counts a stall, and returns the number of stalls in a row.
+    /// Counts a stall.
     pub(super) fn note(
         &mut self,
         id: StreamId,
         name: &StreamName,
         last: LastStall,
         retry_after_ms: Option<u64>,
-    ) -> u64 {
+    ) {
         self.usage.other_memory.change_subscription(0, last.memory_bytes());
         let replaced = self.last.insert(id, last);
         let evicted = if self.last.len() > LAST_STALLS_MAX { self.last.pop_last() } else { None };
@@ -78,7 +78,6 @@ impl Stalls {
         } else {
             self.failing.remove(&id);
         }
-        stream.count
     }
 
     /// Forgets the stalls of a stream. Returns whether it had any.

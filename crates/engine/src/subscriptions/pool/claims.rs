@@ -8,9 +8,9 @@ use headwater_core::refusal::{Refusal, SubscriptionRefusal};
 use headwater_core::subscription::{Alarm, Offer, PoolClaim, Verb};
 use headwater_core::values::{LeaseName, Tail, WakeId};
 
-use super::links::Wake;
-use super::pool_queue::Claims;
-use super::{SubscriptionNo, Subscriptions, Tracker};
+use super::queue::Claims;
+use crate::subscriptions::links::Wake;
+use crate::subscriptions::{SubscriptionNo, Subscriptions, Tracker};
 use crate::{DurableResult, EngineError};
 
 /// The wake of one stream as its worker gets it.
@@ -114,7 +114,7 @@ impl Tracker {
         let mut streams = Vec::with_capacity(share.len());
         for id in share {
             match self.shards.tail_of(*id) {
-                Some(tail) => streams.push((WakeId(self.random()), tail)),
+                Some(tail) => streams.push((WakeId(self.random.next()), tail)),
                 None => self.check(no, *id),
             }
         }
@@ -149,11 +149,8 @@ impl Tracker {
         }
         self.counts.leases += 1;
         let name = self.tracked.get(&no)?.name.clone();
-        let pool = self.pool(no)?;
-        pool.queue.remove(tail.stream);
-        pool.deadlines.set(fence.generation, deadline);
         Some(PoolWake {
-            attempt: pool.stalls.attempt(tail.stream),
+            attempt: self.pool(no)?.begin_lease(tail.stream, fence.generation, deadline),
             alarm,
             lease: LeaseName { pool: name.clone(), generation: fence.generation, id },
             wake: Wake { name, definition, fence, links: vec![link] },
