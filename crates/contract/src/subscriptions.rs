@@ -1,5 +1,7 @@
 //! Subscriptions, and the requests of their workers.
 
+use std::collections::BTreeMap;
+
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -309,6 +311,37 @@ pub struct PoolWake {
     pub alarm_at_ms: Option<u64>,
     /// Whether that time had come at the claim.
     pub alarm_due: bool,
+}
+
+/// A claim on all pools of one name.
+#[derive(Serialize, JsonSchema)]
+pub struct PoolsClaim {
+    pub worker: String,
+    /// The most wakes. With 0, the claim only waits until a stream is ready.
+    #[schemars(range(max = 500))]
+    pub limit: usize,
+}
+
+/// The response to a claim on all pools of one name.
+#[derive(JsonSchema)]
+pub struct BucketWakes {
+    pub wakes: Vec<BucketWake>,
+    /// The first messages of some of these wakes, by the ids of their buckets.
+    pub streams: BTreeMap<String, Vec<ReadResult>>,
+    /// Whether a further stream is ready in this cluster.
+    pub ready: bool,
+    /// The store of this cluster, if it has neighbors.
+    pub cluster: Option<String>,
+    /// The stores of the clusters that it has split with. Each needs its own claims.
+    pub neighbors: Vec<String>,
+}
+
+#[derive(Serialize, JsonSchema)]
+pub struct BucketWake {
+    #[serde(flatten)]
+    pub wake: PoolWake,
+    /// The bucket of the pool, whose routes take the acks.
+    pub bucket_id: String,
 }
 
 /// One wake of a pool, or several.

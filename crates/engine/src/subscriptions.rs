@@ -48,8 +48,11 @@ pub use self::links::{Acknowledged, Wake};
 use self::patterns::PatternIndex;
 use self::pending::{FanOut, Pending};
 pub use self::pending_messages::{PendingMessages, Uncounted};
-use self::pool::Pool;
-pub use self::pool::{AckedLeases, LastStall, PoolStats, PoolStream, PoolWake, WaitingClaim};
+pub use self::pool::{
+    AckedLeases, ClaimedByName, LastStall, PoolStats, PoolStream, PoolWake, WaitingClaim,
+    WaitingNameClaim,
+};
+use self::pool::{Pool, Rotation};
 pub use self::positions::Unlocated;
 use self::queue::DeliveryQueue;
 use self::retries::Deferral;
@@ -132,6 +135,7 @@ struct Tracker {
     /// When [`Tracker::advance`] is due.
     timers: Timers<SubscriptionNo, NodeTime>,
     queue: DeliveryQueue<SubscriptionNo>,
+    rotation: Rotation,
     failing: FailingWebhooks,
     ended_cursors: EndedCursors,
     counts: SubscriptionCounts,
@@ -251,6 +255,7 @@ impl Subscriptions {
             over_limit: Timers::default(),
             timers: Timers::default(),
             queue: DeliveryQueue::default(),
+            rotation: Rotation::default(),
             failing: FailingWebhooks::default(),
             ended_cursors: EndedCursors::default(),
             counts: SubscriptionCounts::default(),
@@ -333,6 +338,10 @@ impl Subscriptions {
                 tracker.untrack(name);
             }
         }
+        if has_moved {
+            // Their workers have to learn of the new cluster.
+            tracker.rotation.wake_claims();
+        }
     }
 }
 
@@ -407,6 +416,9 @@ impl Tracker {
     }
 
     fn untrack(&mut self, name: &SubscriptionName) {
+        if let Some(no) = self.number(name) {
+            self.leave_rotation(no);
+        }
         let Some(bucket) = self.buckets.get_mut(name.bucket()) else { return };
         let found = bucket.numbers.remove(name).and_then(|no| self.tracked.remove_entry(&no));
         let Some((no, tracked)) = found else { return };

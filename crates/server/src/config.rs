@@ -257,6 +257,11 @@ impl ObjectStore {
         self.durable_in.as_ref().or(self.replicate.as_ref())
     }
 
+    /// The name by which other clusters know this one. It is empty without a store.
+    pub(crate) fn cluster_name(&self) -> String {
+        self.url().map(ToString::to_string).unwrap_or_default()
+    }
+
     /// Refuses settings that cannot work.
     pub fn check(&self) -> Result<(), String> {
         if let Some((source, target)) = self.split_from.as_ref().zip(self.durable_in.as_ref()) {

@@ -21,6 +21,7 @@ mod list;
 pub mod multi;
 pub mod multipart;
 pub mod path;
+pub mod pools;
 pub mod problem;
 pub mod query;
 pub mod range;

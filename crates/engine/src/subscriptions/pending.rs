@@ -370,6 +370,7 @@ impl Tracker {
             if has_messages && !before.has_messages {
                 // The delay after a failed alarm must not hold a message back.
                 self.pool(no)?.end_delay(id);
+                self.join_rotation(no);
             }
             return Some(());
         }

@@ -1,5 +1,5 @@
 //! The derived state of a pool (`protocol.md` §25.9). [`Pool`] reads no shard and submits nothing.
-//! The tracker does that for it in `acks.rs`, `claims.rs` and `driving.rs`.
+//! The tracker does that for it in `acks.rs`, `claims.rs`, `name_claims.rs` and `driving.rs`.
 //!
 //! Deadlines are only in memory, so each start gives all leases their whole time.
 
@@ -8,7 +8,9 @@ mod alarms;
 mod claims;
 mod driving;
 mod lag;
+mod name_claims;
 mod queue;
+mod rotation;
 mod stalls;
 mod views;
 
@@ -23,8 +25,11 @@ pub use self::acks::AckedLeases;
 use self::alarms::Alarms;
 pub use self::claims::{PoolWake, WaitingClaim};
 use self::lag::Lags;
+pub use self::name_claims::{ClaimedByName, WaitingNameClaim};
 pub(super) use self::queue::Place;
 use self::queue::PoolQueue;
+pub(super) use self::rotation::Rotation;
+use self::rotation::Seat;
 pub use self::stalls::LastStall;
 use self::stalls::Stalls;
 pub use self::views::{PoolStats, PoolStream};
@@ -41,6 +46,10 @@ pub(super) struct Pool {
     alarms: Alarms,
     /// The end of each lease, by its generation.
     deadlines: Timers<u64, NodeTime>,
+    /// Its place among the pools of its name.
+    seat: Option<Seat>,
+    /// Until when claims on its name take nothing from it.
+    left_out_until: Option<NodeTime>,
 }
 
 impl Pool {
@@ -53,6 +62,8 @@ impl Pool {
                 lags: Lags::new(Arc::clone(usage)),
                 alarms: Alarms::default(),
                 deadlines: Timers::default(),
+                seat: None,
+                left_out_until: None,
             };
             for lease in stored.leases.all() {
                 pool.extend_lease(lease, now);
@@ -171,9 +182,21 @@ impl Pool {
         self.queue.add(place, turn.delay_ms(random).map(|ms| place.since.plus(ms)));
     }
 
-    /// When the next lease or delay ends, or the alarms need a look.
+    /// Whether a claim on its name can take a stream, unless the pool is paused.
+    fn can_take_turn(&self) -> bool {
+        self.queue.ready_count() > 0 && self.left_out_until.is_none()
+    }
+
+    /// Ends the waits that last until `now` at most.
+    fn end_waits(&mut self, now: NodeTime) {
+        self.queue.end_delays(now);
+        self.left_out_until.take_if(|until| *until <= now);
+    }
+
+    /// When the next lease or wait ends, or the alarms need a look.
     fn next_timer(&self, now: Now) -> Option<NodeTime> {
         let next_alarm = self.alarms.wait_ms(now.wall).map(|ms| now.node.plus(ms));
-        [self.deadlines.next(), self.queue.next_delay_end(), next_alarm].into_iter().flatten().min()
+        let ends = [self.deadlines.next(), self.queue.next_delay_end(), self.left_out_until];
+        ends.into_iter().chain([next_alarm]).flatten().min()
     }
 }

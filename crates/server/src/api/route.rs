@@ -121,8 +121,11 @@ impl Route {
                     None => path == rest.as_str(),
                     // Any number of segments, also none.
                     Some((folder, "path}")) => rest.split('/').next() == folder.strip_suffix('/'),
-                    Some((before, _name)) => {
-                        rest.strip_prefix(before).is_some_and(|segment| !segment.contains('/'))
+                    Some((before, name)) => {
+                        let after = name.split_once('}').map_or("", |(_, after)| after);
+                        let segment =
+                            rest.strip_prefix(before).and_then(|it| it.strip_suffix(after));
+                        segment.is_some_and(|segment| !segment.contains('/'))
                     }
                 })
             }
@@ -182,7 +185,7 @@ impl Route {
             RouteName::Read | RouteName::Changes | RouteName::MultiRead => {
                 head.method != Method::HEAD && query::is_live(head.uri.query())
             }
-            name => name == RouteName::Claim,
+            name => matches!(name, RouteName::Claim | RouteName::ClaimPools),
         }
     }
 

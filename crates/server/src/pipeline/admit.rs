@@ -69,10 +69,13 @@ impl<'app> Arrival<'app, '_> {
         self.app.access.check_host_and_origin(self.head, self.target)
     }
 
-    /// Refuses a request for a bucket that has moved. Its keys have moved with it, so 421 has to
-    /// come before 401.
+    /// Refuses a request for a bucket that has moved, or for another cluster. That has its own keys,
+    /// so 421 has to come before 401.
     fn check_placement(&self) -> Result<(), Failure> {
         let Some(engine) = self.engine else { return Ok(()) };
+        if self.route.name == RouteName::ClaimPools {
+            engine.check_cluster(&self.app.config, self.head)?;
+        }
         Ok(engine.check_bucket(|| self.target.bucket())?)
     }
 
@@ -167,8 +170,11 @@ impl<'app> Arrival<'app, '_> {
     /// Charges the memory of the body to its bucket, and lets the body end with the credential. The
     /// body of a denied request is charged too, because it still has to be read and discarded.
     fn charge_body(&self, body: &mut RequestBody, sender: &Identified) {
-        let bucket = || self.route.permission.charged_bucket(self.target).unwrap_or_default();
-        body.charge_to(|| self.app.access.tenant(bucket()));
+        let access = &self.app.access;
+        body.charge_to(|| match self.route.permission.charged_bucket(self.target) {
+            Some(bucket) => access.tenant(bucket),
+            None => access.tenant_of_no_bucket(self.head),
+        });
         if let Ok(Some(sender)) = sender
             && !body.is_end()
         {

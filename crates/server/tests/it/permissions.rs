@@ -114,6 +114,7 @@ fn operations(server: &Headwater) -> Vec<Operation> {
             .replace("{stream}", "s")
             .replace("{path}", "s")
             .replace("{id}", "s")
+            .replace("{name}", "s")
             .replace("{offset}", &offset(0))
             .replace("{key_id}", "0000000000000001");
         for method in item.as_object().unwrap().keys() {

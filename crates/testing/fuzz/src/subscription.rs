@@ -16,6 +16,7 @@ use headwater_core::webhook_url::WebhookUrl;
 use headwater_core::wire::changes::{After, ChangeToken, ChangesQuery};
 use headwater_core::wire::lease::{self, PoolLeases};
 use headwater_core::wire::path::{self, Target};
+use headwater_core::wire::pools::{self, KnownClusters};
 use headwater_core::wire::subscription::{CLAIM_LIMIT_MAX, STREAMS_MAX, SubscriptionBody};
 
 /// Input: a JSON body. Each of its lines is also given to the other parsers.
@@ -52,6 +53,15 @@ pub(crate) fn run(data: &[u8]) {
                 assert_eq!(parse(&text), Some(name));
             }
         }
+        if let Ok(target) = path::parse(line)
+            && let Ok(name) = pools::name(&target)
+        {
+            assert!(pools::is_claim(&target) && SubscriptionName::new(demo.clone(), &name).is_ok());
+        }
+        if let Ok(known) = KnownClusters::parse(Some(line)) {
+            let hop = known.next_hop("own", &BTreeSet::from(["near"]));
+            assert!(hop.is_none_or(|it| it == "near"), "a claim goes only to a neighbor");
+        }
         if let Ok(Target::Subscription { name, .. }) = path::parse(line) {
             let encoded = path::encode_subscription(&name);
             let again = path::parse(&encoded);
@@ -74,6 +84,7 @@ fn pool_bodies(pool: &SubscriptionName, body: &SubscriptionBody<'_>) {
     for claim in body.pool_claim().into_iter().chain(of_ack) {
         assert!((1..=CLAIM_LIMIT_MAX).contains(&claim.limit));
     }
+    assert!(body.name_claim().map_or(0, |claim| claim.limit) <= CLAIM_LIMIT_MAX);
     for wakes in acks.iter().chain(&releases) {
         let generations: BTreeSet<_> = wakes.acks.iter().map(|it| it.fence.generation).collect();
         assert_eq!(generations.len(), wakes.acks.len());

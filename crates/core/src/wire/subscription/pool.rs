@@ -42,10 +42,19 @@ impl WakeBodies {
 impl SubscriptionBody<'_> {
     /// The body of a claim on a pool.
     pub fn pool_claim(&self) -> Result<PoolClaim, Invalid> {
+        self.claim(1, "a whole number of 1 to 500")
+    }
+
+    /// The body of a claim on all pools of one name. With the limit 0, it only waits.
+    pub fn name_claim(&self) -> Result<PoolClaim, Invalid> {
+        self.claim(0, "a whole number of 0 to 500")
+    }
+
+    fn claim(&self, least: usize, expected: &str) -> Result<PoolClaim, Invalid> {
         let worker = self.worker()?.into();
-        let limit = self.required("limit", "a whole number of 1 to 500", |value| {
+        let limit = self.required("limit", expected, |value| {
             let limit = usize::try_from(value.as_u64()?).ok()?;
-            (1..=CLAIM_LIMIT_MAX).contains(&limit).then_some(limit)
+            (least..=CLAIM_LIMIT_MAX).contains(&limit).then_some(limit)
         })?;
         Ok(PoolClaim { worker, limit })
     }

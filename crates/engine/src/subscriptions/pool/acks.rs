@@ -178,7 +178,8 @@ impl Tracker {
         self.ring_alarms(no);
         let returning: Vec<_> =
             acks.iter().filter_map(|ack| self.ready_after(no, ack, now)).collect();
-        let share = self.pool(no)?.queue.share_of_ack(claim.limit, &returning);
+        let guests = self.rotation.waiting_claims(self.tracked.get(&no)?.name.id());
+        let share = self.pool(no)?.queue.share_of_ack(claim.limit, guests, &returning);
         Some(self.offer(no, claim, &share)).filter(|offer| !offer.streams.is_empty())
     }
 

@@ -29,19 +29,36 @@ pub struct PoolWake {
 /// A claim that may wait. The ready streams of a pool are divided among all of them.
 pub struct WaitingClaim {
     no: SubscriptionNo,
-    claims: Arc<Claims>,
-    /// The number of waiting claims of all pools.
-    total: Arc<AtomicUsize>,
+    waiter: Waiter,
 }
 
 impl WaitingClaim {
     /// Resolves when the claim should try again.
     pub async fn turn(&self) {
+        self.waiter.turn().await;
+    }
+}
+
+/// Counts among some waiting claims until it is dropped.
+pub(super) struct Waiter {
+    claims: Arc<Claims>,
+    /// The number of waiting claims of all pools.
+    total: Arc<AtomicUsize>,
+}
+
+impl Waiter {
+    pub(super) fn new(claims: Arc<Claims>, total: &Arc<AtomicUsize>) -> Self {
+        claims.count.fetch_add(1, Ordering::Relaxed);
+        total.fetch_add(1, Ordering::Relaxed);
+        Self { claims, total: Arc::clone(total) }
+    }
+
+    pub(super) async fn turn(&self) {
         self.claims.turn.notified().await;
     }
 }
 
-impl Drop for WaitingClaim {
+impl Drop for Waiter {
     fn drop(&mut self) {
         self.claims.count.fetch_sub(1, Ordering::Relaxed);
         self.total.fetch_sub(1, Ordering::Relaxed);
@@ -55,10 +72,8 @@ impl Subscriptions {
         let mut tracker = self.tracker.lock();
         let no = tracker.number(name).ok_or(SubscriptionRefusal::NotFound)?;
         let pool = tracker.pool(no).ok_or(SubscriptionRefusal::NotFound)?;
-        pool.queue.claims.count.fetch_add(1, Ordering::Relaxed);
-        self.waiting_claims.fetch_add(1, Ordering::Relaxed);
-        let (claims, total) = (Arc::clone(&pool.queue.claims), Arc::clone(&self.waiting_claims));
-        Ok(WaitingClaim { no, claims, total })
+        let waiter = Waiter::new(Arc::clone(&pool.queue.claims), &self.waiting_claims);
+        Ok(WaitingClaim { no, waiter })
     }
 
     /// Leases the share of a claim to a worker. `None` if the claim has to wait.
@@ -84,12 +99,23 @@ impl Tracker {
         let Some((tracked, pool)) = found else {
             return Ok(Err(SubscriptionRefusal::NotFound.into()));
         };
-        let (name, share) = (tracked.name.clone(), pool.queue.share(claim.limit));
+        let share = pool.queue.share(claim.limit, self.rotation.waiting_claims(tracked.name.id()));
         if share.is_empty() || self.is_paused(no) {
             return Ok(Ok(Vec::new()));
         }
-        let offer = self.offer(no, claim, &share);
+        self.lease_streams(no, claim, &share)
+    }
+
+    /// Begins the leases of those ready streams that are still pending.
+    pub(super) fn lease_streams(
+        &mut self,
+        no: SubscriptionNo,
+        claim: &PoolClaim,
+        share: &[StreamId],
+    ) -> Result<Result<Vec<PoolWake>, Refusal>, EngineError> {
+        let offer = self.offer(no, claim, share);
         if !offer.streams.is_empty()
+            && let Some(name) = self.tracked.get(&no).map(|it| it.name.clone())
             && let Err(refusal) = self.submit(&name, Verb::BeginLeases(offer.clone()), None)?
         {
             return Ok(Err(refusal));

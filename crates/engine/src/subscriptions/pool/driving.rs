@@ -52,6 +52,7 @@ impl Tracker {
     ) -> Option<()> {
         if self.with_stored(no, |pool| pool.leases.of(name).is_none())? {
             self.pool(no)?.queue.add(place, None);
+            self.join_rotation(no);
         }
         Some(())
     }
@@ -96,7 +97,7 @@ impl Tracker {
         self.ring_alarms(no);
         let now = self.clock.now();
         let pool = self.pool(no)?;
-        pool.queue.end_delays(now.node);
+        pool.end_waits(now.node);
         let expired = pool.expired_leases(now.node);
         if !expired.is_empty() {
             self.expire_leases(no, expired)?;
@@ -105,6 +106,7 @@ impl Tracker {
         pool.queue.wake_claim_if_ready();
         let next = pool.next_timer(now);
         self.wait(no, next);
+        self.join_rotation(no);
         Some(())
     }
 

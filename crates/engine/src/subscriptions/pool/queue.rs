@@ -81,14 +81,33 @@ impl PoolQueue {
     }
 
     /// The next streams for a waiting claim: its share of the ready ones, and at most `limit`.
-    pub(super) fn share(&self, limit: usize) -> Vec<StreamId> {
-        self.share_among(self.claims.count.load(Ordering::Relaxed).max(1), limit, &[])
+    /// `guests` is the number of claims that wait for all pools of this name.
+    pub(super) fn share(&self, limit: usize, guests: usize) -> Vec<StreamId> {
+        self.share_among(self.waiting_claims().max(1) + guests, limit, &[])
     }
 
     /// The same for the claim of an ack, which counts as one more waiting claim. The streams in
     /// `returning` are about to join the end of the queue.
-    pub(super) fn share_of_ack(&self, limit: usize, returning: &[StreamId]) -> Vec<StreamId> {
-        self.share_among(self.claims.count.load(Ordering::Relaxed) + 1, limit, returning)
+    pub(super) fn share_of_ack(
+        &self,
+        limit: usize,
+        guests: usize,
+        returning: &[StreamId],
+    ) -> Vec<StreamId> {
+        self.share_among(self.waiting_claims() + 1 + guests, limit, returning)
+    }
+
+    /// How many streams a claim on all pools of this name may take.
+    pub(super) fn share_of_guest(&self) -> usize {
+        self.ready.len().div_ceil(self.waiting_claims() + 1)
+    }
+
+    pub(super) fn first_ready(&self, count: usize) -> Vec<StreamId> {
+        self.share_among(1, count, &[])
+    }
+
+    pub(super) fn waiting_claims(&self) -> usize {
+        self.claims.count.load(Ordering::Relaxed)
     }
 
     fn share_among(&self, claims: usize, limit: usize, returning: &[StreamId]) -> Vec<StreamId> {

@@ -127,8 +127,10 @@ impl Tracker {
             stats.leases += pool.deadlines.len();
             stats.ready_streams += if tracked.is_paused { 0 } else { pool.queue.ready_count() };
             stats.failing_streams += pool.stalls.failing_count();
-            stats.waiting_claims += pool.queue.claims.count.load(Ordering::Relaxed);
+            stats.waiting_claims += pool.queue.waiting_claims();
         }
+        let by_name = self.rotation.all_claims().map(|it| it.count.load(Ordering::Relaxed));
+        stats.waiting_claims += by_name.sum::<usize>();
         stats
     }
 }

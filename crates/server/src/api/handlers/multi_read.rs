@@ -93,10 +93,11 @@ pub(super) async fn read_at_hand(
     head: &Head,
     bucket: &BucketId,
     reads: Vec<StreamRead>,
+    page_bytes: u64,
 ) -> Result<(Bytes, MemoryPermit), Failure> {
     let reads = app.permissions(engine, head).reads(reads, engine.same_bucket(bucket)).await?;
-    let (mut reader, bytes) = (Reader::new(engine, app, bucket, reads), app.config.read_page_bytes);
-    let page = page::read(&mut reader, Entries::AtHand, Framing::Array, bytes).await?;
+    let mut reader = Reader::new(engine, app, bucket, reads);
+    let page = page::read(&mut reader, Entries::AtHand, Framing::Array, page_bytes).await?;
     reader.count_streams(head, page.with_messages).await;
     Ok((page.text, page.memory))
 }

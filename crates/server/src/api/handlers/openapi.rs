@@ -117,6 +117,7 @@ fn parameter(name: &str) -> Option<Value> {
         "path" => (Some("Any depth of segments; a slash stands for itself."), up_to(1024)),
         "stream" => (Some("The stream's id."), up_to(122)),
         "id" => (Some("The subscription's id."), up_to(256)),
+        "name" => (Some("The id of the pools in their buckets."), up_to(256)),
         "key_id" => (Some("16 hexadecimal digits."), up_to(16)),
         _ => return None,
     };

@@ -5,7 +5,9 @@ mod access;
 mod ack_claim;
 pub(crate) mod claim;
 pub(crate) mod create;
+mod first_messages;
 pub(crate) mod keys;
+pub(crate) mod name_claim;
 mod pending_messages;
 mod permissions;
 mod pool;
@@ -15,6 +17,7 @@ pub(crate) mod show;
 mod token_check;
 mod unsent;
 pub(crate) mod update;
+mod waiting;
 pub(crate) mod worker;
 
 use std::sync::Arc;

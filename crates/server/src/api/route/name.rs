@@ -53,6 +53,7 @@ pub(crate) enum RouteName {
     Link,
     Unlink,
     Claim,
+    ClaimPools,
     Ack,
     Callback,
     Release,

@@ -180,7 +180,7 @@ mod tests {
             "set_attributes",
             "merge_attributes",
         ];
-        let of_workers = ["claim", "ack", "callback", "release"];
+        let of_workers = ["claim", "claim_pools", "ack", "callback", "release"];
         let store_nothing = ["multi_read", "sign_link", "plan_split"];
         let follows_its_record = ["restore_messages", "restore_appends"];
         let exempt = [&content[..], &of_workers, &store_nothing, &follows_its_record].concat();

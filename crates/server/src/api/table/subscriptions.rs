@@ -7,7 +7,7 @@ use headwater_core::access::Action;
 use headwater_core::wire::path;
 
 use crate::api::handlers::subscription::keys::JWK_SET;
-use crate::api::handlers::subscription::{self, claim, create, show, update, worker};
+use crate::api::handlers::subscription::{self, claim, create, name_claim, show, update, worker};
 use crate::api::route::Handler::{Bucket, Server, Subscription};
 use crate::api::route::docs::{AFTER, JSON, LIMIT, NO_CONTENT, PREFIX, TIMEOUT};
 use crate::api::route::row::{delete, get, patch, post, put};
@@ -85,6 +85,22 @@ pub(super) const ROUTES: &[Route] = &[
         .body(JSON)
         .accepts::<contract::Claim>()
         .returns::<Either<contract::Lease, contract::PoolWakes>>(),
+    post("/-/pools/{name}/claim", RouteName::ClaimPools, Permission::Node(Action::Subscribe))
+        .owner(Server(|owner, call| Box::pin(name_claim::claim(owner, call))))
+        .docs("Pools", "Wait for streams of the pools that have this name, in all buckets")
+        .query(&[
+            TIMEOUT,
+            (
+                "cluster",
+                "After a split, the known clusters with commas between them: first the one that \
+                 shall serve the claim, then the others by their distance from it.",
+            ),
+        ])
+        .request_headers(&["prefer"])
+        .response_headers("preference-applied")
+        .body(JSON)
+        .accepts::<contract::PoolsClaim>()
+        .returns::<contract::BucketWakes>(),
     post("{subscriptions}/{id}/ack", RouteName::Ack, Permission::ByHandler)
         .owner(Subscription(|owner, call, name, _| Box::pin(worker::ack(owner, call, name))))
         .docs("Ack", "Acknowledge offsets of claimed wakes, extend their leases, and claim more")

@@ -84,7 +84,7 @@ struct NodeState {
 impl OtherClusters {
     pub(super) fn new(config: &Config, own: &Arc<Cluster>, tls: Option<Current>) -> Self {
         Self {
-            own_store: config.store.url().map(ToString::to_string).unwrap_or_default(),
+            own_store: config.store.cluster_name(),
             own: Arc::clone(own),
             checks: ConnectionPool::new(tls, Some(Arc::clone(&own.identity)), CHECKS_MAX),
             silence_max: config.store.timeout / 2,

@@ -3,8 +3,9 @@
 
 use std::sync::Arc;
 
-use headwater_core::access::Action;
+use headwater_core::access::{Action, Subject};
 use headwater_core::ids::BucketId;
+use headwater_core::wire::pools;
 
 use super::Access;
 use super::admission::principal;
@@ -27,7 +28,22 @@ impl Access {
 
     /// The tenant of a request, even before it is authorized.
     pub(crate) fn tenant_of(&self, head: &Head) -> Tenant {
-        self.tenant(self.permitted_bucket(head).as_ref().map_or("", BucketId::as_str))
+        let bucket = self.permitted_bucket(head);
+        bucket.map_or_else(|| self.tenant_of_no_bucket(head), |it| self.tenant(it.as_str()))
+    }
+
+    /// Requests without a bucket have the share of one together. A permitted claim on all pools of
+    /// one name works for all buckets, so it may use a whole limit.
+    pub(crate) fn tenant_of_no_bucket(&self, head: &Head) -> Tenant {
+        let may_claim =
+            |it: &Principal| it.decide(Action::Subscribe, Subject::Node).without_unread();
+        let is_permitted =
+            |auth: &Arc<Auth>| auth.admit_if(head, self.source.now().wall, may_claim).is_ok();
+        if head.target().is_some_and(pools::is_claim) && self.auth.as_ref().is_none_or(is_permitted)
+        {
+            return Tenant::SOLE;
+        }
+        self.tenant("")
     }
 
     /// The tenant of a request that is not charged to a bucket in its path. `POST /-/links` waits
@@ -38,7 +54,7 @@ impl Access {
         let sender = auth.and_then(|it| it.admit_if(head, self.source.now().wall, |_| Ok(())).ok());
         let sender = sender.filter(|it| !it.is_anonymous() && !it.is_link());
         let bucket = sender.and_then(|it| it.scopes_without_unread().first()?.bucket());
-        self.tenant(bucket.as_ref().map_or("", BucketId::as_str))
+        bucket.map_or_else(|| self.tenant_of_no_bucket(head), |it| self.tenant(it.as_str()))
     }
 
     /// The bucket in the path, if the credential permits anything in it. Otherwise a stranger could

@@ -41,7 +41,7 @@ pub(crate) fn json_text(value: &impl Serialize) -> String {
 }
 
 /// A JSON object whose values are encoded already. Its names need no escapes.
-pub(crate) fn json_object(members: &[(&'static str, &[u8])]) -> Vec<u8> {
+pub(crate) fn json_object(members: &[(&str, &[u8])]) -> Vec<u8> {
     let mut parts: Vec<&[u8]> = vec![b"{"];
     for (index, (name, value)) in members.iter().enumerate() {
         let opening: &[u8] = if index == 0 { b"\"" } else { b",\"" };

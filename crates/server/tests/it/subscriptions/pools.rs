@@ -10,6 +10,7 @@ mod failures;
 mod first_messages;
 mod heartbeats;
 mod links;
+mod name_claims;
 mod order;
 mod redactions;
 mod requests;

@@ -5,25 +5,19 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use headwater_contract::WakeResult;
-use headwater_core::position::{OffsetToken, ReadStart};
-use headwater_core::wire::multi::StreamRead;
-use headwater_engine::PoolWake;
+use headwater_core::ids::BucketId;
 use headwater_uplink::wire::Tokens;
 use http::StatusCode;
 
+use super::first_messages::first_messages;
 use super::permissions::SubscriberPermissions;
 use super::unsent::Unsent;
 use crate::api::App;
-use crate::api::handlers::multi_read::read_at_hand;
 use crate::common::limits::MemoryPermit;
 use crate::http::access::admission::principal;
 use crate::http::access::rate::take_bucket_tokens;
 use crate::http::{Body, Head, Reply, respond};
 use crate::node::OwnerHandle;
-
-/// The most pending bytes of a wake whose messages are sent with it. A worker reads a longer
-/// backlog in batches.
-const PENDING_BYTES_MAX: u64 = 64 * 1024;
 
 /// A page without entries.
 const NO_STREAMS: &[u8] = b"[]";
@@ -41,13 +35,16 @@ pub(super) fn is_within_bucket_rate(owner: &OwnerHandle, app: &App, head: &Head)
 pub(super) async fn reply(
     app: &Arc<App>,
     head: &Head,
+    bucket: &BucketId,
     results: &[WakeResult],
     unsent: Unsent<'_>,
 ) -> Reply {
     let is_valid = || principal(head).is_none_or(|it| !app.access.watch(it).has_expired());
     let is_allowed =
         is_valid() && unsent.check_streams(SubscriberPermissions::of(app, head)).is_ok();
-    let page = if is_allowed { first_messages(app, head, &unsent).await } else { None };
+    let readable = if is_allowed { &unsent.wakes[..] } else { &[] };
+    let page_bytes = app.config.read_page_bytes;
+    let page = first_messages(unsent.owner, app, head, bucket, readable, page_bytes).await;
     let wakes = if is_allowed && is_valid() { unsent.send(head) } else { None };
     let (streams, memory) = page
         .filter(|_| wakes.is_some())
@@ -62,38 +59,4 @@ pub(super) async fn reply(
     ]);
     // It is not compressed, since it has tokens beside messages that others have written.
     respond::json_body(StatusCode::OK, Body::Full(memory.fit(text.into())))
-}
-
-/// The page with the messages of the wakes that [`first_read`] allows, as far as they fit.
-async fn first_messages(
-    app: &Arc<App>,
-    head: &Head,
-    Unsent { owner, pool, wakes }: &Unsent<'_>,
-) -> Option<(Bytes, MemoryPermit)> {
-    let mut room = app.config.read_page_bytes;
-    let fitting = wakes.iter().filter_map(first_read).filter_map(|(read, bytes)| {
-        room = room.checked_sub(bytes)?;
-        Some(read)
-    });
-    let reads = Some(fitting.collect::<Vec<_>>()).filter(|reads| !reads.is_empty())?;
-    read_at_hand(&owner.handle, app, head, pool.bucket(), reads).await.ok()
-}
-
-/// The read of a wake's pending messages, and their size in bytes. `None` if it has only an alarm,
-/// or if the worker has to read them itself: a retry begins with one message, and a gap has to be
-/// reported.
-fn first_read(PoolWake { wake, attempt, .. }: &PoolWake) -> Option<(StreamRead, u64)> {
-    let link = wake
-        .links
-        .first()
-        .filter(|link| link.has_pending() && *attempt == 1 && link.discarded().is_none())?;
-    let from = link.read_from().unwrap_or_default();
-    let read = StreamRead {
-        name: link.name.clone(),
-        offset: ReadStart::Offset(OffsetToken::At(from)),
-        incarnation: Some(link.incarnation()?),
-        foreign_form: None,
-        if_no_snapshot: false,
-    };
-    Some((read, link.tail.since(from))).filter(|(_, bytes)| *bytes <= PENDING_BYTES_MAX)
 }

@@ -64,8 +64,7 @@ pub(super) async fn ack(
         owner.engine.subscriptions.acknowledge_leases(name, &acks, claim)
     };
     let (acked, durable) = wait_for_disk(acknowledge).await?.into_parts();
-    let acked =
-        acked.map(|AckedLeases { results, wakes }| (results, Unsent { owner, pool: name, wakes }));
+    let acked = acked.map(|AckedLeases { results, wakes }| (results, Unsent { owner, wakes }));
     durable.await?;
     let (results, unsent) = acked?;
     let results = results.into_iter().zip(replaced).map(|(result, replaced)| {
@@ -74,7 +73,8 @@ pub(super) async fn ack(
         Ok(AckResult { ok: true, next_wake, skipped })
     });
     if has_claim {
-        return Ok(ack_claim::reply(app, head, &listed(results, StatusCode::OK), unsent).await);
+        let results = listed(results, StatusCode::OK);
+        return Ok(ack_claim::reply(app, head, name.bucket(), &results, unsent).await);
     }
     reply(results, is_list, StatusCode::OK)
 }

@@ -18,15 +18,20 @@ use crate::http::{Failure, Head};
 use crate::node::OwnerHandle;
 use crate::node::wake::{links_json, token};
 
-/// Releases the wakes of a pool that reach no worker, so that their streams need not wait for an
+/// Releases the wakes of pools that reach no worker, so that their streams need not wait for an
 /// expiry.
 pub(super) struct Unsent<'a> {
     pub(super) owner: &'a OwnerHandle,
-    pub(super) pool: &'a SubscriptionName,
+    /// Those of one pool are next to each other.
     pub(super) wakes: Vec<PoolWake>,
 }
 
 impl Unsent<'_> {
+    pub(super) fn by_pool(&self) -> impl Iterator<Item = (&SubscriptionName, &[PoolWake])> {
+        let pools = self.wakes.chunk_by(|one, next| one.wake.name == next.wake.name);
+        pools.filter_map(|wakes| Some((&wakes.first()?.wake.name, wakes)))
+    }
+
     /// Checks that the request may read all streams. They may have been linked after its first
     /// check.
     pub(super) fn check_streams(&self, allowed: SubscriberPermissions<'_>) -> Result<(), Failure> {
@@ -39,27 +44,30 @@ impl Unsent<'_> {
         if client_left(head).now_or_never().is_some() {
             return None;
         }
-        let leases = PoolLeases::of(self.pool);
-        let sent = self.wakes.drain(..).map(|PoolWake { wake, lease, attempt, alarm }| {
-            let wake = lease_json(self.owner, head, &wake);
-            contract::PoolWake {
-                wake,
-                attempt,
-                lease: leases.encode(lease.generation, lease.id),
-                alarm_at_ms: alarm.map(|alarm| alarm.at.0),
-                alarm_due: alarm.is_some_and(|alarm| alarm.is_due),
-            }
-        });
-        Some(sent.collect())
+        let mut sent = Vec::with_capacity(self.wakes.len());
+        for (pool, wakes) in self.by_pool() {
+            let leases = PoolLeases::of(pool);
+            sent.extend(wakes.iter().map(|PoolWake { wake, lease, attempt, alarm }| {
+                contract::PoolWake {
+                    wake: lease_json(self.owner, head, wake),
+                    attempt: *attempt,
+                    lease: leases.encode(lease.generation, lease.id),
+                    alarm_at_ms: alarm.map(|alarm| alarm.at.0),
+                    alarm_due: alarm.is_some_and(|alarm| alarm.is_due),
+                }
+            }));
+        }
+        self.wakes.clear();
+        Some(sent)
     }
 }
 
 impl Drop for Unsent<'_> {
     fn drop(&mut self) {
-        let release = |it: PoolWake| Ack::new(it.wake.fence, Vec::new(), true);
-        let releases: Vec<_> = self.wakes.drain(..).map(release).collect();
-        if !releases.is_empty() {
-            let released = self.owner.engine.subscriptions.release_leases(self.pool, &releases);
+        for (pool, wakes) in self.by_pool() {
+            let release = |it: &PoolWake| Ack::new(it.wake.fence.clone(), Vec::new(), true);
+            let releases: Vec<_> = wakes.iter().map(release).collect();
+            let released = self.owner.engine.subscriptions.release_leases(pool, &releases);
             let _leases_expire = released.is_err();
         }
     }
