@@ -45,7 +45,7 @@ const [titled, { correctTitles }] = await importRecipes("docs/guides/tiptap.md",
 )
 const { getSchema } = await import("@tiptap/core")
 const { StarterKit } = await import("@tiptap/starter-kit")
-const { guardSchema, syncYDoc } = await import("headwater-client/yjs")
+const { editYDoc, guardSchema, syncYDoc } = await import("headwater-client/yjs")
 const Y = await import("yjs")
 
 const text = (letters, ...marks) => ({ type: "text", text: letters, marks })
@@ -251,6 +251,110 @@ test("a missing title is inserted", async (t) => {
   const { id, fragment } = await store(t, [element("paragraph", "End")])
   openTab(t, id, titled)
   await until(() => fragment.toString() === "<title></title><paragraph>End</paragraph>")
+})
+
+/** A way to the server whose requests wait, if they match, until `release` is called. */
+function heldBucket(pattern, token = process.env.HEADWATER_ROOT_KEY) {
+  let release
+  const released = new Promise((resolve) => {
+    release = resolve
+  })
+  const client = new Headwater(server.url, token, {
+    multiplex: false,
+    async fetch(url, init) {
+      if (pattern.test(`${init.method ?? "GET"} ${url.pathname}`)) await released
+      return fetch(url, init)
+    },
+  })
+  return { bucket: client.bucket("demo"), release }
+}
+
+const setTitle = ({ editor }, word) => editor.commands.insertContentAt(1, word)
+const allHave = (tabs, html) => until(() => tabs.every(({ editor }) => editor.getHTML() === html))
+
+test("two tabs that each insert a title keep one, and go on editing", async (t) => {
+  const { id, fragment } = await store(t, [element("paragraph", "End")])
+  const held = heldBucket(/^POST .*doc-/)
+  const tabs = [openTab(t, id, titled, held.bucket), openTab(t, id, titled, held.bucket)]
+  await allHave(tabs, "<header></header><p>End</p>")
+  held.release()
+  await until(() => Y.snapshot(fragment.doc).ds.clients.size > 0)
+  assert.equal(fragment.toString(), "<title></title><paragraph>End</paragraph>")
+  // The tab whose title has gone must have noticed that before it types.
+  for (const [index, tab] of tabs.entries()) {
+    append(tab, `${index}`)
+    await Promise.all(tabs.map(({ shows }) => shows(`${index}`)))
+  }
+  for (const [index, tab] of tabs.entries()) {
+    setTitle(tab, "ab"[index])
+    await Promise.all(tabs.map(({ shows }) => shows("ab"[index])))
+  }
+  tabs.push(openTab(t, id, titled))
+  await allHave(tabs, "<header>ba</header><p>End01</p>")
+  for (const { editor, errors } of tabs) assert.deepEqual([editor.isEditable, errors], [true, []])
+})
+
+for (const [titles, kept] of [
+  [["", "", ""], ""],
+  [["", "Plan"], "Plan"],
+  [["Plan", ""], "Plan"],
+]) {
+  test(`of the stored titles ${JSON.stringify(titles)}, one stays, and so do empty paragraphs`, async (t) => {
+    const blocks = titles.map((title) => element("title", ...(title ? [title] : [])))
+    const rest = [element("paragraph"), element("paragraph"), element("paragraph", "End")]
+    const { id, fragment } = await store(t, [...blocks, ...rest])
+    const tabs = [openTab(t, id, titled), openTab(t, id, titled)]
+    await allHave(tabs, `<header>${kept}</header><p></p><p></p><p>End</p>`)
+    await until(() => fragment.length === 4)
+    append(tabs[0], " more")
+    await tabs[1].shows("End more")
+    assert.deepEqual([tabs.flatMap(({ errors }) => errors), fragment.length], [[], 4])
+  })
+}
+
+for (const word of ["", "Plan"]) {
+  test(`a local copy without a title leaves the stored title "${word}", and locks nobody`, async (t) => {
+    const { id, stream, fragment, log } = await store(t, [element("paragraph", "End")])
+    const copy = Y.encodeStateAsUpdate(fragment.doc)
+    const title = element("title", ...(word ? [word] : []))
+    fragment.insert(0, [title])
+    await log.flush()
+    const open = openTab(t, id, titled)
+    await open.shows("End")
+
+    // The lowest client id puts the device's title first.
+    const doc = Object.assign(new Y.Doc(), { clientID: 1 })
+    t.after(() => doc.destroy())
+    const errors = []
+    guardSchema(doc.getXmlFragment("default"), open.editor.schema, (error) => errors.push(error))
+    const held = heldBucket(/bootstrap/)
+    const device = syncYDoc(doc, held.bucket.stream(`doc-${id}`, BINARY))
+    Y.applyUpdate(doc, copy, "local copy")
+    const { offset } = await stream.head()
+    assert.deepEqual(
+      [doc.getXmlFragment("default").length, (await stream.head()).offset],
+      [2, offset],
+    )
+    held.release()
+    await device.whenLoaded
+    doc.getXmlFragment("default").push([element("paragraph", "Later")])
+    await allHave([open], `<header>${word}</header><p>End</p><p>Later</p>`)
+    await until(() => fragment.length === 3)
+    assert.deepEqual([fragment.get(0) === title, errors, open.errors], [true, [], []])
+  })
+}
+
+test("an open tab that has inserted nothing locks at a second empty title, and leaves it", async (t) => {
+  const { id, stream, fragment, log } = await store(t, [
+    element("title"),
+    element("paragraph", "End"),
+  ])
+  const open = openTab(t, id, titled)
+  await open.shows("End")
+  fragment.insert(1, [element("title")])
+  await log.flush()
+  await until(() => open.errors.length > 0)
+  assert.equal(await editYDoc(stream, (doc) => doc.getXmlFragment("default").length), 3)
 })
 
 test("a surplus title locks the document until the guide's script corrects it", async (t) => {

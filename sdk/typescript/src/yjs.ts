@@ -3,6 +3,7 @@ import {
   applyUpdateV2,
   convertUpdateFormatV2ToV1,
   Doc,
+  mergeUpdates,
   type Transaction,
   transact,
 } from "yjs"
@@ -79,7 +80,18 @@ export function editYDoc<R>(
 function bind(doc: Doc, log: SharedLog<Uint8Array>): Binding<Uint8Array> {
   const backlog = new Backlog(log, (ids) => encodeIds(doc, ids))
   backlog.add(idsOfDocument(doc))
-  watch(doc, log, backlog)
+
+  /** A local copy can lack a node that the stream has, so its repair waits for the stored content. */
+  const repairs: Uint8Array[] = []
+  function sendRepairs() {
+    if (repairs.length > 0) log.offerRepair(mergeUpdates(repairs.splice(0)))
+  }
+  watch(doc, log, backlog, (repair) => {
+    repairs.push(repair)
+    if (log.loaded) sendRepairs()
+    // A page that closes first sends the backlog, because the user's edits depend on the repair.
+    else backlog.add(idsOfUpdate(repair))
+  })
 
   const lacksHeldBack = () => !backlog.lacking(idsHeldBack(doc)).isEmpty
 
@@ -181,6 +193,7 @@ function bind(doc: Doc, log: SharedLog<Uint8Array>): Binding<Uint8Array> {
         .filter((update) => !backlog.lacking(idsOfUpdate(update)).isEmpty),
     onSend: markStored,
     onReaderStatus(status) {
+      if (status === "live") sendRepairs()
       findHeldBack()
       backlog.onReaderStatus(status)
     },
@@ -203,11 +216,16 @@ function bind(doc: Doc, log: SharedLog<Uint8Array>): Binding<Uint8Array> {
   }
 }
 
-/** Sends this client's edits, and gives all other changes to the backlog. */
-function watch(doc: Doc, log: SharedLog<Uint8Array>, backlog: Backlog) {
+/** Sends this client's edits, passes on the guard's repairs, and gives the rest to the backlog. */
+function watch(
+  doc: Doc,
+  log: SharedLog<Uint8Array>,
+  backlog: Backlog,
+  onRepair: (update: Uint8Array) => void,
+) {
   const unwatch = watchUpdates(
     doc,
-    (update, origin) => (origin === FILLING ? log.offerRepair(update) : log.send(update)),
+    (update, origin) => (origin === FILLING ? onRepair(update) : log.send(update)),
     // This includes the log's own transactions: they can complete a peer's pending update.
     (transaction) => backlog.add(idsOfTransaction(transaction)),
   )
@@ -233,7 +251,7 @@ function watchUpdates(
     isMerging ||= !local
     // After a merge, each client deletes redundant formatting in a local transaction.
     const isCleanup = isMerging && beforeState.get(doc.clientID) === afterState.get(doc.clientID)
-    if (local && !isCleanup) onEdit(update, origin)
+    if (origin === FILLING || (local && !isCleanup)) onEdit(update, origin)
     else onOther?.(transaction)
   }
   const onIdle = () => {

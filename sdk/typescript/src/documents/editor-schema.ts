@@ -3,10 +3,11 @@
 export type Attributes = Record<string, unknown>
 
 export interface EditorNode {
-  type: { name: string }
+  type: NodeType
   attrs: Attributes
   content: Content
   sameMarkup(other: EditorNode): boolean
+  eq(other: EditorNode): boolean
 }
 
 /** A `Fragment`: the children of a node. */
@@ -21,10 +22,14 @@ export interface ContentMatch {
 }
 
 export interface NodeType {
+  name: string
+  isText: boolean
   contentMatch: ContentMatch
   hasRequiredAttrs(): boolean
   /** Does not check the children. */
   create(attributes?: Attributes, children?: EditorNode[]): EditorNode
+  /** The node with default attributes, and only the children that it requires. */
+  createAndFill(): EditorNode | null
 }
 
 export interface Schema {

@@ -5,7 +5,7 @@ import type { EditorNode, Schema } from "./editor-schema.js"
 import { type Fillers, nodesOf, SchemaCheck } from "./schema-check.js"
 import { SharedLog } from "./shared-log.js"
 
-/** The origin of the transactions that insert empty nodes. They are no edits of the user. */
+/** The origin of the transactions that insert or remove empty nodes. They are no edits of the user. */
 export const FILLING = Symbol("guardSchema")
 
 /** The guard must not see a state of these documents that later stored updates have corrected. */
@@ -22,7 +22,8 @@ export interface EditorSchema {
 /**
  * Destroys the document, which ends its sync, as soon as `fragment` gets content that does not fit
  * `schema`, and then calls `onMismatch`. If the content only lacks nodes when the document loads,
- * the guard inserts empty ones instead. Call it before the document has content.
+ * the guard inserts empty ones instead, and it removes empty ones that are repeated. Call it before
+ * the document has content.
  */
 export function guardSchema(
   fragment: XmlFragment,
@@ -34,6 +35,7 @@ export function guardSchema(
   guardedDocs.add(doc)
   let log: SharedLog<unknown> | undefined
   let hasReceivedContent = false
+  const filled = new WeakSet<XmlFragment>()
   // The editor's binding deletes such content in its observer.
   doc.on("beforeObserverCalls", (transaction) => {
     if (transaction.origin instanceof SharedLog) log = transaction.origin
@@ -41,7 +43,14 @@ export function guardSchema(
     // If open editors also filled, two versions could answer each other's nodes without end.
     const isLoading = log ? !log.loaded : !hasReceivedContent
     hasReceivedContent ||= fragment.length > 0
-    const check = new SchemaCheck(fragment, schema as Schema, isLoading)
+    const check = new SchemaCheck(fragment, schema as Schema, {
+      mayFill: isLoading,
+      // Another tab may have filled the same parent at the same time.
+      mayRemoveFrom: (parent) => isLoading || filled.has(parent),
+      // A log sends its repairs only once it has loaded.
+      isUnseen: ({ _item: item }) =>
+        item?.id.client === doc.clientID && (isLoading || Boolean(log?.isReadOnly)),
+    })
     try {
       for (const parent of changedParents(fragment, transaction)) check.check(parent)
     } catch (cause) {
@@ -52,8 +61,19 @@ export function guardSchema(
       queueMicrotask(() => onMismatch(error))
       return
     }
-    if (check.fillers.size > 0) doc.transact(() => check.fillers.forEach(insertFillers), FILLING)
+    if (check.fillers.size + check.surplus.size === 0) return
+    for (const parent of check.fillers.keys()) filled.add(parent)
+    doc.transact(() => {
+      check.fillers.forEach(insertFillers)
+      check.surplus.forEach(remove)
+    }, FILLING)
   })
+}
+
+function remove(element: XmlElement) {
+  const parent = element.parent as XmlFragment
+  // The element has gone already if its parent was surplus too.
+  if (!element._item?.deleted) parent.delete(parent.toArray().indexOf(element))
 }
 
 /** For a text, it returns the element, whose type says which marks the text may have. */
