@@ -103,7 +103,8 @@ test("the worker asks only about large open documents, and stops at once", async
 function startAgent(t, url, bucket, name) {
   const program = `
     import { importRecipes } from "./guides.mjs"
-    const [{ summarizer }] = await importRecipes("docs/guides/documents.md")
+    const alone = (code) => (code.includes("summarizer") ? code : "")
+    const [{ summarizer }] = await importRecipes("docs/guides/documents.md", alone)
     const { Headwater } = await import("headwater-client")
     const bucket = new Headwater("${url}", process.env.HEADWATER_ROOT_KEY).bucket("${bucket.id}")
     const handler = summarizer(bucket, async (text) => "${name}: " + text.length + " letters. ")

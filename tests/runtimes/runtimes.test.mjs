@@ -2,19 +2,14 @@
 
 import assert from "node:assert/strict"
 import { execFile } from "node:child_process"
-import { join } from "node:path"
 import { after, test } from "node:test"
 import { promisify } from "node:util"
 import { startServer } from "../support/server.mjs"
 import { EXPECTED } from "./scenario.mjs"
-import { HERE, needs, openFront, temporaryFolder } from "./support.mjs"
+import { BUN, DENO, environment, HERE, needs, openFront } from "./support.mjs"
 import { startWorker } from "./workerd.mjs"
 
 const HANG_MS = 120_000
-// The packages `bun` and `deno` would need their install scripts.
-const BUN_ARCH = process.arch === "arm64" ? "aarch64" : process.arch
-const BUN = join(HERE, `node_modules/@oven/bun-linux-${BUN_ARCH}/bin/bun`)
-const DENO = join(HERE, `node_modules/@deno/linux-${process.arch}-glibc/deno`)
 const REACT_NATIVE = [process.execPath, "--import", "./react-native.mjs"]
 
 const server = await startServer(process.env.HEADWATER_BINARY, ["dev"])
@@ -23,8 +18,7 @@ after(() => server.stop())
 const front = await openFront({ after }, server.url)
 
 async function output(t, [program, ...args]) {
-  const quiet = { DENO_NO_UPDATE_CHECK: "1", DO_NOT_TRACK: "1" }
-  const env = { ...process.env, ...quiet, HOME: temporaryFolder(t) }
+  const env = environment(t)
   return (await promisify(execFile)(program, args, { cwd: HERE, env, timeout: HANG_MS })).stdout
 }
 

@@ -28,6 +28,7 @@ import { FirstContact } from "./first-contact.js"
 import { type Form, formOf, isStreamRead, isWrite, routeOf } from "./forms.js"
 import { frameworkRefusalIn } from "./framework-signals.js"
 import { type Incoming, readAll } from "./incoming.js"
+import { globalFetchFor } from "./new-connections.js"
 import type { Route } from "./redirects.js"
 import { RequestLimit } from "./request-limit.js"
 import { Backoff, isFromProxy, isTemporary, MAX_RETRY_AFTER_MS, retryAfterMs } from "./retry.js"
@@ -142,6 +143,7 @@ export class Connection {
   hasStreamingFetch?: boolean
   /** Whether a request with several appends has succeeded. */
   hasSharedAppends = false
+  readonly #origin: string
   readonly #options: ClientOptions
   readonly #credential: Credential
   readonly #firstContact: FirstContact
@@ -166,6 +168,7 @@ export class Connection {
     if (options.timeoutMs == null) this.#shortWait = new ShortWait()
     if (!options.fetch && !hasResponseStreams()) this.hasStreamingFetch = false
     if (!options.fetch && hasNodeFetch()) this.#appendRoute = {}
+    this.#origin = origin
     this.#options = options
     this.#credential = new Credential(token, this.timeoutMs, options.cacheToken)
     this.#firstContact = new FirstContact(origin)
@@ -334,7 +337,8 @@ export class Connection {
     else if (token) headers.set("authorization", `Bearer ${token}`)
     const search = Object.keys(query).length > 0 ? `?${new URLSearchParams(query)}` : ""
     const url = new URL(this.url + path + search)
-    const { fetch = globalThis.fetch } = this.#options
+    const own = this.#options.fetch
+    const { fetch, onTimeout } = own ? { fetch: own } : globalFetchFor(this.#origin)
     const onBody = (isStreamed: boolean) => {
       this.hasStreamingFetch = isStreamed
     }
@@ -355,6 +359,7 @@ export class Connection {
       shortWait: mayLeave ? this.#shortWait : undefined,
       retriedUntil,
       onBody,
+      onTimeout,
       openRequests,
       route,
       form,

@@ -1,7 +1,7 @@
 /**
  * A lost machine resets no connection. So a request that is safe to repeat does not wait the whole
- * timeout for its response to begin (docs/clients.md). Its retry gets a new connection, because
- * Node.js has closed the idle ones by then.
+ * timeout for its response to begin (docs/clients.md). Its retry needs a new connection. Node.js
+ * has closed its idle HTTP/1.1 connections by then, and `new-connections.ts` serves Bun and Deno.
  */
 
 import { isTimeout } from "../errors.js"
@@ -13,7 +13,7 @@ const SHORT_WAIT_MS = 7000
 /** A call that is retried for less time keeps the whole timeout. */
 const MIN_RETRY_MS = 40_000
 /** For so long after a late response, requests have the whole timeout. */
-const SLOW_SERVER_MS = 60_000
+export const SLOW_SERVER_MS = 60_000
 
 /** When the retries of a call end, or 0 if they are too brief for a short wait. */
 export const endOfRetries = (retryForMs: number, calledAt = performance.now()): number =>

@@ -13,6 +13,7 @@ export interface TransferOptions {
   firstChunkMs?: number
   /** Called if the response shows whether `fetch` streams bodies. */
   onBody: (isStreamed: boolean) => void
+  onTimeout?: () => void
   /** Has a function that breaks the connection, for as long as that is open. */
   openRequests?: Set<() => void>
 }
@@ -37,7 +38,7 @@ export class Transfer {
 
   /** Fails at the timeout or a cancellation, even if `step` ignores the signal. */
   readonly timed = async <T>(step: Promise<T>, extraMs = 0, ms = this.#limitMs): Promise<T> => {
-    const timer = setTimeout(() => this.#abort(new Timeout()), timerMs(ms + extraMs))
+    const timer = setTimeout(this.#timeOut, timerMs(ms + extraMs))
     try {
       return await new Promise<T>((resolve, reject) => {
         this.#interrupt = reject
@@ -81,6 +82,11 @@ export class Transfer {
     if (bytes.length === 0) return
     this.#options.onBody(false)
     yield bytes
+  }
+
+  readonly #timeOut = (): void => {
+    this.#abort(new Timeout())
+    this.#options.onTimeout?.()
   }
 
   #abort(reason?: unknown): void {
