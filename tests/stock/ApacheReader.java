@@ -45,8 +45,15 @@ public class ApacheReader {
         System.in.read();
     }
 
+    static void requireSuccess(ClassicHttpResponse response) {
+        if (response.getCode() != 200) {
+            throw new IllegalStateException("the status is " + response.getCode());
+        }
+    }
+
     /** Returns the offset behind the bootstrap. */
     static String readBootstrap(ClassicHttpResponse response) throws IOException {
+        requireSuccess(response);
         var body = response.getEntity().getContent().readAllBytes();
         var frames = new DataInputStream(new ByteArrayInputStream(body));
         for (var form = "snapshot %s%n"; frames.available() > 0; form = "messages [%s]%n") {
@@ -57,6 +64,7 @@ public class ApacheReader {
 
     /** Returns whether the page reaches the tail. */
     static boolean readPage(ClassicHttpResponse response) throws IOException {
+        requireSuccess(response);
         var body = response.getEntity().getContent().readAllBytes();
         System.out.println("messages " + new String(body, UTF_8));
         offset = response.getFirstHeader("Stream-Next-Offset").getValue();
@@ -65,15 +73,17 @@ public class ApacheReader {
 
     /** Returns whether the stream is closed. */
     static boolean readEvents(ClassicHttpResponse response) throws IOException {
-        if (response.getCode() != 200) {
+        // A retry can get another status than these.
+        if (response.getCode() >= 500 || response.getCode() == 408 || response.getCode() == 429) {
             return false;
         }
+        requireSuccess(response);
         var lines = new BufferedReader(new InputStreamReader(response.getEntity().getContent(), UTF_8));
         var fields = new HashMap<String, String>();
         for (String line; (line = lines.readLine()) != null; ) {
             if (!line.isEmpty()) {
                 var field = line.split(": ?", 2);
-                fields.put(field[0], field[1]);
+                fields.merge(field[0], field[1], (earlier, next) -> earlier + "\n" + next);
                 continue;
             }
             offset = fields.get("id");
@@ -82,6 +92,7 @@ public class ApacheReader {
             } else if (fields.get("data").contains("streamClosed")) {
                 return true;
             }
+            fields.clear();
         }
         return false;
     }

@@ -35,9 +35,21 @@ public class Reader {
         System.in.read();
     }
 
+    static void requireSuccess(int status) {
+        if (status != 200) {
+            throw new IllegalStateException("the status is " + status);
+        }
+    }
+
+    /** Returns whether a retry can get another status. */
+    static boolean isTemporary(int status) {
+        return status >= 500 || status == 408 || status == 429;
+    }
+
     static void bootstrap() throws Exception {
         var request = get("/bootstrap").header("Accept", "application/vnd.headwater.frames");
         var response = client.send(request.build(), BodyHandlers.ofByteArray());
+        requireSuccess(response.statusCode());
         var frames = ByteBuffer.wrap(response.body());
         System.out.println("snapshot " + nextFrame(frames));
         while (frames.hasRemaining()) {
@@ -55,6 +67,7 @@ public class Reader {
     static void catchUp() throws Exception {
         for (var isUpToDate = false; !isUpToDate; ) {
             var response = client.send(get("?offset=" + offset).build(), BodyHandlers.ofString());
+            requireSuccess(response.statusCode());
             System.out.println("messages " + response.body());
             offset = response.headers().firstValue("Stream-Next-Offset").orElseThrow();
             isUpToDate = response.headers().firstValue("Stream-Up-To-Date").isPresent();
@@ -66,19 +79,25 @@ public class Reader {
         try {
             var request = get("?live=sse&offset=" + offset).build();
             var response = client.send(request, BodyHandlers.ofLines());
+            if (isTemporary(response.statusCode())) {
+                response.body().close();
+                return false;
+            }
+            requireSuccess(response.statusCode());
             var event = new HashMap<String, String>();
             var lines = response.body().iterator();
             while (lines.hasNext()) {
                 var field = lines.next().split(": ?", 2);
                 if (field.length == 2) {
-                    event.put(field[0], field[1]);
-                } else if (field[0].isEmpty() && response.statusCode() == 200) {
+                    event.merge(field[0], field[1], (earlier, line) -> earlier + "\n" + line);
+                } else if (field[0].isEmpty()) {
                     offset = event.get("id");
                     if (event.get("event").equals("data")) {
                         System.out.println("messages " + event.get("data"));
                     } else if (event.get("data").contains("streamClosed")) {
                         return true;
                     }
+                    event.clear();
                 }
             }
         } catch (IOException | UncheckedIOException error) {

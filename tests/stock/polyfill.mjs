@@ -17,7 +17,12 @@ function open() {
     if (JSON.parse(event.data).streamClosed) source.close()
   })
   // Like a browser, the polyfill gives up after an HTTP error, such as a proxy's 502.
-  source.addEventListener("error", () => {
+  // A retry makes no sense after a refusal, such as 410.
+  source.addEventListener("error", ({ status }) => {
+    if (status >= 400 && status < 500 && status !== 408 && status !== 429) {
+      console.error(`the status is ${status}`)
+      process.exit(1)
+    }
     if (source.readyState === EventSourcePolyfill.CLOSED) setTimeout(open, 200)
   })
 }

@@ -28,8 +28,25 @@ func pause() {
 	fmt.Scanln()
 }
 
+func fail(response *http.Response) {
+	log.Fatalf("%s: %s", response.Status, must(io.ReadAll(response.Body)))
+}
+
+func get(suffix string) *http.Response {
+	response := must(http.Get(stream + suffix))
+	if response.StatusCode != http.StatusOK {
+		fail(response)
+	}
+	return response
+}
+
+// isRefusal says whether a retry would get the same status.
+func isRefusal(status int) bool {
+	return status/100 == 4 && status != 408 && status != 429
+}
+
 func bootstrap() string {
-	response := must(http.Get(stream + "/bootstrap"))
+	response := get("/bootstrap")
 	defer response.Body.Close()
 	_, parameters, _ := mime.ParseMediaType(response.Header.Get("Content-Type"))
 	parts := multipart.NewReader(response.Body, parameters["boundary"])
@@ -42,7 +59,7 @@ func bootstrap() string {
 
 func catchUp(offset string) string {
 	for {
-		response := must(http.Get(stream + "?offset=" + offset))
+		response := get("?offset=" + offset)
 		fmt.Printf("messages %s\n", must(io.ReadAll(response.Body)))
 		response.Body.Close()
 		offset = response.Header.Get("Stream-Next-Offset")
@@ -59,18 +76,23 @@ func follow(offset string) (string, bool) {
 		return offset, false
 	}
 	defer response.Body.Close()
-	event := map[string]string{}
+	if isRefusal(response.StatusCode) {
+		fail(response)
+	}
+	event := map[string][]string{}
 	lines := bufio.NewScanner(response.Body)
 	for response.StatusCode == http.StatusOK && lines.Scan() {
 		if name, value, isField := strings.Cut(lines.Text(), ":"); isField {
-			event[name] = strings.TrimPrefix(value, " ")
+			event[name] = append(event[name], strings.TrimPrefix(value, " "))
 		} else if lines.Text() == "" {
-			offset = event["id"]
-			if event["event"] == "data" {
-				fmt.Println("messages", event["data"])
-			} else if strings.Contains(event["data"], "streamClosed") {
+			offset = event["id"][0]
+			data := strings.Join(event["data"], "\n")
+			if event["event"][0] == "data" {
+				fmt.Println("messages", data)
+			} else if strings.Contains(data, "streamClosed") {
 				return offset, true
 			}
+			event = map[string][]string{}
 		}
 	}
 	if lines.Err() == bufio.ErrTooLong {

@@ -12,9 +12,25 @@ async function pause() {
   process.stdin.pause()
 }
 
+/** Throws after a failure that a retry can cure, and ends the program after a refusal. */
+async function get(suffix, headers) {
+  const response = await fetch(stream + suffix, { headers })
+  if (response.ok) return response
+  const { status } = response
+  const error = new Error(`${status}: ${await response.text()}`)
+  if (status >= 500 || status === 408 || status === 429) throw error
+  console.error(error)
+  process.exit(1)
+}
+
+/** The value of an event's field, which can have several lines. */
+function field(event, name) {
+  const lines = event.split("\n").filter((line) => line.startsWith(`${name}:`))
+  return lines.map((line) => line.replace(/^\w+: ?/, "")).join("\n")
+}
+
 async function bootstrap() {
-  const headers = { accept: "application/vnd.headwater.frames" }
-  const response = await fetch(`${stream}/bootstrap`, { headers })
+  const response = await get("/bootstrap", { accept: "application/vnd.headwater.frames" })
   const body = Buffer.from(await response.arrayBuffer())
   const frames = []
   for (let start = 0; start < body.length; start += 4 + frames.at(-1).length) {
@@ -26,7 +42,7 @@ async function bootstrap() {
 
 async function catchUp() {
   for (let isUpToDate = false; !isUpToDate; ) {
-    const response = await fetch(`${stream}?offset=${offset}`)
+    const response = await get(`?offset=${offset}`)
     console.log(`messages ${await response.text()}`)
     offset = response.headers.get("stream-next-offset")
     isUpToDate = response.headers.has("stream-up-to-date")
@@ -35,17 +51,15 @@ async function catchUp() {
 
 /** Reads one SSE response. Returns whether the stream is closed. */
 async function follow() {
-  const response = await fetch(`${stream}?live=sse&offset=${offset}`)
-  if (!response.ok) throw new Error(`${response.status}: ${await response.text()}`)
+  const response = await get(`?live=sse&offset=${offset}`)
   let unread = ""
   for await (const text of response.body.pipeThrough(new TextDecoderStream())) {
     const events = (unread + text).split("\n\n")
     unread = events.pop()
     for (const event of events) {
-      const field = (name) => event.match(new RegExp(`^${name}: ?(.*)`, "m"))[1]
-      offset = field("id")
-      if (field("event") === "data") console.log(`messages ${field("data")}`)
-      else if (JSON.parse(field("data")).streamClosed) return true
+      offset = field(event, "id")
+      if (field(event, "event") === "data") console.log(`messages ${field(event, "data")}`)
+      else if (JSON.parse(field(event, "data")).streamClosed) return true
     }
   }
   return false

@@ -10,8 +10,17 @@ import requests
 STREAM = sys.argv[1]
 
 
+def get(suffix="", stream=False, **query):
+    """Raises after a failure that a retry can cure, and ends the program after a refusal."""
+    response = requests.get(STREAM + suffix, query, stream=stream)
+    if response.status_code // 100 == 4 and response.status_code not in (408, 429):
+        sys.exit(f"{response.status_code}: {response.text}")
+    response.raise_for_status()
+    return response
+
+
 def bootstrap():
-    response = requests.get(f"{STREAM}/bootstrap")
+    response = get("/bootstrap")
     head = f"Content-Type: {response.headers['Content-Type']}\r\n\r\n"
     parts = email.message_from_bytes(head.encode() + response.content).get_payload()
     snapshot, *messages = [part.get_payload() for part in parts]
@@ -21,7 +30,7 @@ def bootstrap():
 
 def catch_up(offset):
     while True:
-        response = requests.get(STREAM, {"offset": offset})
+        response = get(offset=offset)
         print("messages", response.text)
         offset = response.headers["Stream-Next-Offset"]
         if "Stream-Up-To-Date" in response.headers:
@@ -31,15 +40,15 @@ def catch_up(offset):
 def events(offset):
     """The events of one SSE response."""
     try:
-        with requests.get(STREAM, {"live": "sse", "offset": offset}, stream=True) as response:
-            response.raise_for_status()
-            event = {}
+        with get(live="sse", offset=offset, stream=True) as response:
+            fields = {}
             for line in response.iter_lines():
                 name, _, value = line.decode().partition(":")
                 if line:
-                    event[name] = value.removeprefix(" ")
+                    fields.setdefault(name, []).append(value.removeprefix(" "))
                 else:
-                    yield event
+                    yield {name: "\n".join(lines) for name, lines in fields.items()}
+                    fields = {}
     except requests.RequestException as error:
         print(error, file=sys.stderr)
 

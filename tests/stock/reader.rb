@@ -12,10 +12,20 @@ def pause
   $stdin.gets
 end
 
+def require_success(response)
+  abort "#{response.code}: #{response.body}" unless response.code == "200"
+end
+
+# Returns whether a retry can get another status.
+def temporary?(response)
+  response.code.start_with?("5") || %w[408 429].include?(response.code)
+end
+
 # Returns the offset behind the bootstrap.
 def bootstrap
   accept = { "Accept" => "application/vnd.headwater.frames" }
   response = Net::HTTP.get_response(URI("#{STREAM}/bootstrap"), accept)
+  require_success(response)
   frames = response.body.b
   position = 0
   while position < frames.size
@@ -31,6 +41,7 @@ end
 def catch_up(offset)
   loop do
     response = Net::HTTP.get_response(URI("#{STREAM}?offset=#{offset}"))
+    require_success(response)
     puts "messages #{response.body}"
     offset = response["Stream-Next-Offset"]
     return offset if response["Stream-Up-To-Date"]
@@ -43,7 +54,10 @@ def parse_events(response)
   response.read_body do |chunk|
     *events, text = (text + chunk).split("\n\n", -1)
     text ||= "".b
-    events.each { |event| yield event.lines(chomp: true).to_h { |line| line.split(/: ?/, 2) } }
+    events.each do |event|
+      fields = event.lines(chomp: true).map { |line| line.split(/: ?/, 2) }.group_by(&:first)
+      yield fields.transform_values { |lines| lines.map(&:last).join("\n") }
+    end
   end
 end
 
@@ -52,7 +66,12 @@ def each_event(offset, &block)
   uri = URI("#{STREAM}?live=sse&offset=#{offset}")
   # By default, Net::HTTP repeats a broken request with its old offset, and so repeats messages.
   Net::HTTP.start(uri.host, uri.port, use_ssl: uri.scheme == "https", max_retries: 0) do |http|
-    http.request_get(uri) { |response| parse_events(response, &block) if response.code == "200" }
+    http.request_get(uri) do |response|
+      next if temporary?(response)
+
+      require_success(response)
+      parse_events(response, &block)
+    end
   end
 rescue IOError, SystemCallError, OpenSSL::SSL::SSLError => error
   warn error

@@ -4,9 +4,10 @@
 
 Each reader is a small program with the default settings of its library. It gets the URL of a
 stream, loads a bootstrap, catches up by pages, and follows by SSE until the stream is closed. It
-prints `snapshot JSON` and `messages JSON_ARRAY`. Between these phases it prints `paused`, and waits
-for a line of input. All run in a network of their own. Behind a proxy a client is remote, and the
-server compresses its responses.
+prints `snapshot JSON` and `messages JSON_ARRAY`, which can have several lines. Between these phases
+it prints `paused`, and waits for a line of input. It fails if the server refuses a request.
+All run in a network of their own. Behind a proxy a client is remote, and the server compresses its
+responses.
 """
 
 import contextlib
@@ -30,6 +31,7 @@ HERE = pathlib.Path(__file__).resolve().parent
 ROOT = HERE.parents[1]
 PROXY_PORTS = {"nginx": 8441, "caddy": 8442, "traefik": 8443, "haproxy": 8444}
 STREAM = "/demo/history"
+DIRECT = f"http://127.0.0.1:{UPSTREAM}{STREAM}"
 JSON = {"Content-Type": "application/json"}
 GUARD_SECONDS = 300
 #: The number of edits in the snapshot, and at the start of each phase. The backlog of SSE has more
@@ -90,9 +92,20 @@ class Reader:
                 self.text = json.loads(value)
                 self.edits = IN_SNAPSHOT
             else:
-                edits = json.loads(value)
+                edits = self.read_array(value)
                 self.text = apply(self.text, edits)
                 self.edits += len(edits)
+
+    def read_array(self, text):
+        """Reads further lines until the array that begins with `text` is complete."""
+        while True:
+            try:
+                return json.loads(text)
+            except ValueError:
+                line = self.process.stdout.readline()
+                if not line or line.startswith(b"messages"):
+                    raise
+                text += line
 
     def proceed(self):
         with contextlib.suppress(BrokenPipeError):
@@ -153,7 +166,7 @@ class StockClients(unittest.TestCase):
 
     def start_proxies(self):
         """The URL of the stream on each route."""
-        urls = {"direct": f"http://127.0.0.1:{UPSTREAM}{STREAM}"}
+        urls = {"direct": DIRECT}
         for name, port in PROXY_PORTS.items():
             self.addCleanup(Proxy(name, self.folder, "localhost", port).stop)
             urls[name] = f"https://localhost:{port}{STREAM}"
@@ -170,12 +183,11 @@ class StockClients(unittest.TestCase):
             return True
         return False
 
-    def start_readers(self):
+    def start_readers(self, clients, urls):
         trust = ["SSL_CERT_FILE", "NODE_EXTRA_CA_CERTS", "REQUESTS_CA_BUNDLE", "CURL_CA_BUNDLE"]
         environment = dict.fromkeys(trust, str(self.folder / "cert.pem"))
         environment["PATH"] = os.environ["PATH"]
-        clients = self.build_clients()
-        for route, url in self.start_proxies().items():
+        for route, url in urls.items():
             for client, command in clients.items():
                 if (client, route) in NOT_FOR_LOCALHOST:
                     continue
@@ -183,13 +195,20 @@ class StockClients(unittest.TestCase):
                 self.addCleanup(reader.stop)
                 self.readers.append(reader)
 
-    def write_until(self, count):
+    def write_until(self, count, indent=None):
         """Appends the next edits. Returns the offset behind them."""
-        body = json.dumps(self.edits[self.written : count], separators=(",", ":"))
+        body = json.dumps(self.edits[self.written : count], separators=(",", ":"), indent=indent)
         answer = self.server.ask("POST", STREAM, body, JSON)
         self.assertEqual(answer.status, 204)
         self.written = count
         return answer["stream-next-offset"]
+
+    def write_snapshot(self, count):
+        """Appends the next edits, and publishes their text. Returns the offset behind them."""
+        snapshot, offset = json.dumps(apply("", self.edits[:count])), self.write_until(count)
+        published = self.server.ask("PUT", f"{STREAM}/snapshot/{offset}", snapshot, JSON)
+        self.assertEqual(published.status, 204)
+        return offset
 
     def await_readers(self, what, pauses=0):
         """Waits until each reader has all edits, and notes the failure of those that do not."""
@@ -215,12 +234,45 @@ class StockClients(unittest.TestCase):
         origins = [url.removesuffix(STREAM) for url in self.start_proxies().values()]
         cut_reads.assert_all_fail(self, origins, [], self.server.kill)
 
+    def test_each_client_reads_messages_of_several_lines(self):
+        self.write_snapshot(IN_SNAPSHOT)
+        self.write_until(self.written + 2, indent=2)
+        self.start_readers(self.build_clients(), {"direct": DIRECT})
+        self.await_readers("bootstrap", pauses=1)
+        for what in ["catch-up", "SSE"]:
+            self.write_until(self.written + 2, indent=2)
+            for reader in self.readers:
+                reader.proceed()
+            self.await_readers(what, pauses=2)
+        for reader in self.readers:
+            with self.subTest(reader.name):
+                self.assertIsNone(reader.failure)
+                self.assertEqual(reader.text, apply("", self.edits[: self.written]))
+
+    def test_each_client_fails_if_its_next_messages_are_discarded(self):
+        self.write_snapshot(IN_SNAPSHOT)
+        clients = self.build_clients()
+        # This one never pauses, so it starts when the messages are gone.
+        polyfill = {"polyfill": clients.pop("polyfill")}
+        self.start_readers(clients, {"by SSE": DIRECT})
+        for reader in self.readers:
+            reader.proceed()
+        self.await_readers("catch-up", pauses=2)
+        self.start_readers(clients, {"by pages": DIRECT})
+        self.await_readers("bootstrap", pauses=1)
+        retention = f"{STREAM}/retention/{self.write_snapshot(AT_BOOTSTRAP)}"
+        self.assertEqual(self.server.ask("PUT", retention).status, 204)
+        self.start_readers(polyfill, {"by SSE": DIRECT})
+        for reader in self.readers:
+            with self.subTest(reader.name):
+                reader.proceed()
+                self.assertNotEqual(reader.process.wait(GUARD_SECONDS), 0)
+                self.assertIn("410", reader.log_path.read_text())
+
     def test_each_client_ends_with_the_recorded_text_on_each_route(self):
-        snapshot = json.dumps(apply("", self.edits[:IN_SNAPSHOT]))
-        path = f"{STREAM}/snapshot/{self.write_until(IN_SNAPSHOT)}"
-        self.assertEqual(self.server.ask("PUT", path, snapshot, JSON).status, 204)
+        self.write_snapshot(IN_SNAPSHOT)
         self.write_until(AT_BOOTSTRAP)
-        self.start_readers()
+        self.start_readers(self.build_clients(), self.start_proxies())
         self.await_readers("bootstrap", pauses=1)
 
         for what, count in [("catch-up", AT_CATCH_UP), ("backlog of SSE", AT_FOLLOW)]:
