@@ -10,7 +10,7 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use self::family::Member;
-pub use self::ranges::check_ranges;
+pub use self::ranges::{check_ranges, has_binary_control};
 use crate::content::ContentType;
 use crate::decision::{Decision, Logged, Receipt, StoredBlob, Undecided};
 use crate::entry::{Effects, Entry, Redacted};

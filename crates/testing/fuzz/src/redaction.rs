@@ -55,7 +55,7 @@ fn check(kind: &str, message: &[u8], ranges: &[Range<usize>]) {
     let checked = check_ranges(&content, message, ranges);
     // The model has no rule for text that is invalid UTF-8.
     if kind != TEXT || str::from_utf8(message).is_ok() {
-        let is_valid = ranges.iter().all(|range| is_redactable(message, kind == JSON, range));
+        let is_valid = ranges.iter().all(|range| is_redactable(message, kind, range));
         assert_eq!(checked.is_ok(), is_valid, "{kind}, {ranges:?}: {checked:?}");
     }
     if checked.is_err() {

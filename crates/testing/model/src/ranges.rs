@@ -5,13 +5,19 @@ use std::ops::Range;
 /// The length of an escape such as `\u00e9`.
 const UNICODE_ESCAPE_BYTES: usize = 6;
 
-/// Whether a redaction may overwrite `range`. A JSON message must be valid.
+/// Whether a redaction may overwrite `range` in a stream of this media type. A JSON message must be
+/// valid.
 ///
 /// The model does not support text that is invalid UTF-8. It refuses all ranges of such a message,
 /// which is right only for binary streams.
-pub fn is_redactable(message: &[u8], is_json: bool, range: &Range<usize>) -> bool {
+pub fn is_redactable(message: &[u8], media_type: &str, range: &Range<usize>) -> bool {
+    let is_json = media_type == "application/json";
+    let is_control = |byte: &u8| (*byte < 32 || *byte == 127) && !b"\t\r\n\x1b".contains(byte);
+    let is_binary = !is_json && !media_type.starts_with("text/") && message.iter().any(is_control);
     let has_both = |edges: &Vec<usize>| edges.contains(&range.start) && edges.contains(&range.end);
-    !range.is_empty() && edges(message, is_json).iter().any(has_both)
+    !range.is_empty()
+        && edges(message, is_json).iter().any(has_both)
+        && (!is_binary || message[range.clone()].is_ascii())
 }
 
 /// The positions at which a range may begin or end. JSON has one list for each of its strings.
@@ -56,9 +62,10 @@ mod tests {
     fn a_range_has_whole_characters_and_escapes_of_one_string() {
         let json = r#"{"é":["\"\ud83d\ude00\ud83d",1,""]}"#.as_bytes();
         assert_eq!(edges(json, true), [vec![2, 4], vec![8, 10, 22, 28], vec![33]]);
-        assert!(is_redactable(json, true, &(8..22)));
-        assert!(!is_redactable(json, true, &(2..10)));
+        assert!(is_redactable(json, "application/json", &(8..22)));
+        assert!(!is_redactable(json, "application/json", &(2..10)));
         assert_eq!(edges("aé".as_bytes(), false), [[0, 1, 3]]);
-        assert!(!is_redactable(b"a\xff", false, &(0..1)));
+        assert!(!is_redactable(b"a\xff", "application/x", &(0..1)));
+        assert!(!is_redactable("é\0".as_bytes(), "application/x", &(0..2)));
     }
 }

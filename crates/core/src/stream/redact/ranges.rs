@@ -11,6 +11,9 @@ const CHARACTER_BYTES_MAX: usize = 4;
 /// The length of an escape such as `\u00e9`.
 const UNICODE_ESCAPE_BYTES: usize = 6;
 
+/// Begins the colors in the output of a program.
+const ESC: u8 = 0x1b;
+
 /// Checks ranges of one stored message. They count from its first byte, and may be in any order.
 /// The error quotes nothing of the message. The time is linear in the length of the message.
 pub fn check_ranges(
@@ -31,7 +34,35 @@ pub fn check_ranges(
             return Err(invalid(range, "cuts a character"));
         }
     }
-    if mode == Mode::Json { check_json(message, ranges) } else { Ok(()) }
+    match mode {
+        Mode::Json => check_json(message, ranges),
+        Mode::Binary if has_binary_control(message) => check_ascii(message, ranges),
+        Mode::Binary | Mode::Text => Ok(()),
+    }
+}
+
+/// Whether `bytes` have a control character that plain text lacks: any but tab, CR, LF and ESC.
+pub fn has_binary_control(bytes: &[u8]) -> bool {
+    let is_binary =
+        |byte: u8| byte.is_ascii_control() && !matches!(byte, b'\t' | b'\r' | b'\n' | ESC);
+    // Without an early exit inside a chunk, the compiler can check many bytes at once.
+    bytes.chunks(64).any(|chunk| chunk.iter().fold(false, |found, byte| found | is_binary(*byte)))
+}
+
+/// A binary format such as that of Yjs counts characters. Two `x` in place of one `ü` would shift
+/// all that follows.
+fn check_ascii(message: &[u8], ranges: &[Range<usize>]) -> Result<(), Invalid> {
+    let mut sorted: Vec<_> = ranges.iter().collect();
+    sorted.sort_unstable_by_key(|range| range.start);
+    let mut checked_end = 0;
+    for range in sorted {
+        let start = range.start.max(checked_end);
+        checked_end = checked_end.max(range.end);
+        if !message[start..checked_end].is_ascii() {
+            return Err(invalid(range, "is not ASCII, which could damage this binary content"));
+        }
+    }
+    Ok(())
 }
 
 fn invalid(range: &Range<usize>, fault: &str) -> Invalid {
@@ -178,5 +209,19 @@ mod tests {
         assert_eq!(fault("application/octet-stream", "é<\"a>"), None);
         let refused = fault("application/octet-stream", b"\xff<a>");
         assert_eq!(refused.as_deref(), Some("of a range is not valid UTF-8"));
+    }
+
+    #[test]
+    fn a_range_of_binary_content_keeps_the_number_of_characters() {
+        let refused = Some("is not ASCII, which could damage this binary content");
+        for (content, message, expected) in [
+            ("application/octet-stream", "\u{1}\u{4}<Grün>", refused),
+            ("application/x-yjs", "<Grün>\u{7f}", refused),
+            ("application/octet-stream", "\u{1}\0ü<Green>ü", None),
+            ("application/octet-stream", "\u{1b}[1m\t<Grün>\r\n", None),
+            ("text/plain", "\u{1}<Grün>", None),
+        ] {
+            assert_eq!(fault(content, message).as_deref(), expected, "{message:?}");
+        }
     }
 }

@@ -8,6 +8,7 @@ use std::ops::Range;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
+use super::syntax::media_type;
 use super::{Answer, Key, Model, Snapshot, Stream};
 use crate::ask::{ANY, Ask, Expect};
 use crate::json::{elements, text};
@@ -158,7 +159,11 @@ impl Stream {
         let is_valid = |range: &Range<u64>| {
             let (record, start) = self.find_byte(range.start);
             let length = usize::try_from(range.end - range.start).expect("it is in the stream");
-            is_redactable(&self.messages[record], self.is_json(), &(start..start + length))
+            is_redactable(
+                &self.messages[record],
+                &media_type(&self.content_type),
+                &(start..start + length),
+            )
         };
         if ranges.iter().all(is_valid) { Ok(()) } else { Err(invalid()) }
     }
