@@ -57,6 +57,11 @@ pub(crate) fn check_not_shorter(earlier: &str, now: &str, what: &str) -> Outcome
     if now.len() == earlier.len() && now < earlier { Err(replaced(what)) } else { Ok(()) }
 }
 
+/// The part of Headwater's incarnation that a redaction does not change.
+pub(crate) fn without_revision(incarnation: &str) -> &str {
+    incarnation.split_once('.').map_or(incarnation, |(stream, _)| stream)
+}
+
 pub(crate) fn replaced(what: &str) -> Failure {
     Failure::new(Exit::Conflict, what)
         .causes(["the stream was replaced: another stream has its name now"])

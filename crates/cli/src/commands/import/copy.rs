@@ -6,6 +6,7 @@ use super::messages::{Messages, NOT_A_BOUNDARY, conflict, failure};
 use super::provenance::Provenance;
 use crate::address::StreamAddress;
 use crate::client::Client;
+use crate::client::incarnation::without_revision;
 use crate::client::snapshot::application_digest;
 use crate::copy::differences::{Copied, Difference, Differences};
 use crate::copy::original::{Original, Rules};
@@ -195,6 +196,17 @@ impl Copy<'_> {
             known if known == source.source_incarnation() => self.check_overlap(copy),
             // The source is a copy of the target, which gets the later messages back.
             _ if source.source_incarnation() == copy.pin.identity() => self.check_overlap(copy),
+            Some(known)
+                if source.is_headwater()
+                    && source.pin.identity().map(without_revision)
+                        == Some(without_revision(known)) =>
+            {
+                let why = "the source was redacted since, and this copy may still have the text";
+                Err(conflict(target, why).hint(
+                    "delete the copy, import the stream again, and run `headwater purge` at the \
+                     server of the copy",
+                ))
+            }
             Some(_) => Err(conflict(
                 target,
                 "it is the copy of another stream, or the source was re-created or restored since",
