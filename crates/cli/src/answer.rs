@@ -4,7 +4,7 @@ mod chat;
 mod node;
 mod text_streams;
 
-pub(crate) use self::chat::Chat;
+pub(crate) use self::chat::{ANSWER_PREFIX, CHAT_PREFIX, Chat};
 use self::node::Node;
 pub(crate) use self::text_streams::TextStreams;
 use crate::address::StreamAddress;

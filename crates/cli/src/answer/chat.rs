@@ -14,8 +14,8 @@ use crate::client::{Client, retry};
 use crate::failure::hint::shell;
 use crate::failure::{Failure, Outcome};
 
-pub(super) const CHAT_PREFIX: &str = "chat-";
-pub(super) const ANSWER_PREFIX: &str = "answer-";
+pub(crate) const CHAT_PREFIX: &str = "chat-";
+pub(crate) const ANSWER_PREFIX: &str = "answer-";
 
 /// The newest records that are searched for the last turn.
 const RECENT_RECORDS: &str = "1000";

@@ -1,5 +1,5 @@
-//! The streams that keep the text of a chat. Commands only name them: the server knows no chats,
-//! and the name of a stream must not widen a deletion.
+//! The streams that keep the text of a chat. `delete` and `export` only name them: the server
+//! knows no chats, and the name of a stream must not widen a deletion.
 
 use std::fmt;
 
@@ -53,11 +53,6 @@ impl TextStreams {
     pub(crate) fn say_not_exported(&self) {
         let command = format!("headwater export {}", self.arguments(" DIRECTORY"));
         say(format_args!("{self} have the chat's text; `{command}` exports them"));
-    }
-
-    pub(crate) fn not_redacted(&self) -> String {
-        let command = format!("headwater redact {} --text-file FILE", self.arguments(""));
-        format!("{self} have the chat's text, and are not searched; `{command}` redacts them")
     }
 
     fn arguments(&self, positional: &str) -> String {

@@ -93,6 +93,11 @@ impl FromStr for Name {
 }
 
 impl Selection {
+    /// For a namespace that needs no translation, such as one from [`Namespace::of`].
+    pub(crate) fn exact(namespace: Namespace, prefix: Option<String>) -> Self {
+        Self { namespace, prefix }
+    }
+
     /// If `url` ends in `/v1/stream`, the name of a bucket stands for the paths below that name.
     pub(crate) fn new(namespace: &Namespace, prefix: Option<&str>, url: &BaseUrl) -> Self {
         match namespace {

@@ -1,25 +1,28 @@
 //! `headwater redact`: overwrites a text wherever some streams have it.
 //!
-//! `text` reads the text, and `search` finds it in bytes. `finding` searches one stream, and
-//! `scope` all of them. `clean` removes what they have found.
+//! `text` reads the text, and `search` finds it in bytes. `reader` searches one stream, `finding`
+//! judges the result, and `scope` searches all streams. `clean` removes what they have found, and
+//! `chats` waits for the answers that can repeat it.
 
+mod chats;
 mod clean;
 mod finding;
+mod reader;
 mod scope;
 mod search;
 mod text;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 
 use clap::builder::NonEmptyStringValueParser;
 
+use self::chats::Wait;
 use self::clean::Attempt;
-use self::finding::Finding;
-use self::scope::Scope;
+use self::finding::{Fault, Finding, Remedy};
+use self::scope::{Scope, Survey};
 use self::text::Text;
 use crate::address::StreamAddress;
-use crate::answer::TextStreams;
 use crate::client::Client;
 use crate::client::selection::{Name, Selection, address_of, prefix_needs_bucket};
 use crate::client::server_args::ServerArgs;
@@ -29,16 +32,17 @@ use crate::output::screen::say;
 
 /// Overwrite a secret with x in a stream, and keep the stream.
 ///
-/// Searches the messages, the snapshot and the attributes of the stream and of its forks. Also
-/// finds a text that is split over messages: in JSON, it joins the strings at the same path. It
+/// Searches the messages, the snapshot and the attributes of the stream and of its forks, and the
+/// answers of a chat. Also finds a text that is split over messages, or has the escapes of JSON. It
 /// does not find encoded or reworded copies. The text is never printed or sent.
 ///
 /// Lists the streams that have the text, and asks for confirmation. A redaction cannot be undone.
 /// It also changes the streams that share the messages, and empties the snapshots that cover them.
 /// Needs the scope *:admin.
 ///
-/// Exits with 0 only if a last search finds the text nowhere, and with 3 if the first one has found
-/// nothing. Afterwards, `headwater purge` erases the old bytes.
+/// Exits with 0 only if a last search finds neither the text nor half of it in any stream, and with
+/// 3 if there was nothing to overwrite. It fails for binary content, such as a shared document,
+/// which it cannot search. Afterwards, `headwater purge` erases the old bytes.
 #[derive(Debug, clap::Args)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct Args {
@@ -54,6 +58,11 @@ pub(crate) struct Args {
     #[arg(long, value_name = "TEXT", value_parser = NonEmptyStringValueParser::new())]
     prefix: Vec<String>,
 
+    /// Also overwrite each part of the text that has 12 bytes or more. A part can be harmless, such
+    /// as the public prefix of a key.
+    #[arg(long)]
+    parts: bool,
+
     /// Do not ask for confirmation. Without it, a script only gets the list of streams.
     #[arg(long, short)]
     yes: bool,
@@ -65,7 +74,8 @@ pub(crate) struct Args {
 const EXAMPLES: &str = "\
 Examples:
   headwater redact demo/hello --text-file secret.txt
-  headwater redact demo --prefix chat-7 --prefix answer-7. --text-file secret.txt --yes";
+  headwater redact demo/chat-7 --text-file secret.txt --yes
+  headwater redact demo --prefix run-7. --text-file key.pem --parts";
 
 /// How often the command redacts what a search has found. A further round is needed for streams
 /// that only the server's response names, and if a running program has stored the text again.
@@ -91,55 +101,65 @@ pub(crate) fn run(args: &Args) -> Outcome {
             Scope::of_selections(prefixes.iter().map(select).collect())
         }
     };
-    let text = Text::read(&args.text_file)?;
-    let answers = scope.named().and_then(|stream| TextStreams::of_chat(&client, stream));
-    if let Some(answers) = answers {
-        say(text.hide(&answers.not_redacted()));
-    }
+    let text = Text::read(&args.text_file, args.parts)?;
     redact(&client, scope, &text, args.yes).map_err(|failure| text.hide_in(failure))
 }
 
 fn redact(client: &Client, mut scope: Scope, text: &Text, yes: bool) -> Outcome {
-    let mut findings = scope.search(client, text)?;
-    if findings.is_empty() {
-        let what = format!("found no match in {}", streams(scope.searched_count()));
-        return Err(Failure::new(Exit::NotFound, what).hint(text.hint_without_match()));
-    }
-    for finding in &findings {
-        say(text.hide(&finding.to_string()));
-    }
-    if findings.iter().any(|it| it.can_clean_messages() || it.can_clean_attributes()) {
-        let question = "overwrite the text there, and in the streams that share these messages?";
-        confirm::require(question, yes)?;
-    }
-    let mut refusals = Refusals::new();
-    for _ in 0..ROUNDS_MAX {
-        if !clean_all(client, &mut scope, text, &findings, &mut refusals).map_err(unfinished)? {
+    let mut survey = scope.search(client, text)?;
+    let (mut refusals, mut wait, mut rounds) = (Refusals::new(), Wait::default(), 0);
+    loop {
+        let can_clean = |it: &Finding| can_redact(it, &refusals) || it.can_clean_attributes();
+        if rounds < ROUNDS_MAX && survey.findings.iter().any(can_clean) {
+            if rounds == 0 {
+                list_and_ask(&survey.findings, text, yes)?;
+            }
+            rounds += 1;
+            clean_all(client, &mut scope, text, &survey.findings, &mut refusals)
+                .map_err(unfinished)?;
+        } else if !wait.until_closed(client, &survey.running_answers, text).map_err(unfinished)? {
             break;
         }
-        findings = scope.search(client, text).map_err(unfinished)?;
+        survey = scope.search(client, text).map_err(unfinished)?;
     }
-    if !findings.is_empty() {
-        return Err(still_there(&findings, refusals));
+    for parts in survey.findings.iter().filter_map(Finding::harmless_parts) {
+        say(text.hide(&parts));
     }
-    say(format_args!("a last search of {} has found no match", streams(scope.searched_count())));
+    check_gone(&survey, refusals)?;
+    let searched = streams(scope.searched_count());
+    if rounds == 0 {
+        let what = format!("found no match in {searched}");
+        return Err(Failure::new(Exit::NotFound, what).hint(text.hint_without_match()));
+    }
+    say(format_args!("a last search of {searched} has found no match"));
     say("the old bytes are still stored; `headwater purge` erases them now");
     Ok(())
 }
 
-/// Returns whether there was anything to try. A refusal does not keep the text in other streams.
+fn can_redact(finding: &Finding, refusals: &Refusals) -> bool {
+    !finding.ranges().is_empty() && !refusals.contains_key(&finding.stream)
+}
+
+fn list_and_ask(findings: &[Finding], text: &Text, yes: bool) -> Outcome {
+    for line in findings.iter().flat_map(Finding::listing) {
+        say(text.hide(&line));
+    }
+    let what = if text.includes_parts() { "the text and its parts" } else { "the text" };
+    let question = format!("overwrite {what} there, and in the streams that share these messages?");
+    confirm::require(&question, yes)
+}
+
+/// A refusal does not keep the text in other streams.
 fn clean_all(
     client: &Client,
     scope: &mut Scope,
     text: &Text,
     findings: &[Finding],
     refusals: &mut Refusals,
-) -> Result<bool, Failure> {
-    let mut has_tried = false;
+) -> Outcome {
     for finding in findings {
         let stream = &finding.stream;
-        if finding.can_clean_messages() && !refusals.contains_key(stream) {
-            has_tried = true;
+        if can_redact(finding, refusals) {
             match clean::messages(client, finding, text)? {
                 Attempt::Done(changed) => {
                     for stream in changed {
@@ -153,14 +173,11 @@ fn clean_all(
                 }
             }
         }
-        if finding.can_clean_attributes() {
-            has_tried = true;
-            if clean::attributes(client, stream, text)? {
-                say(text.hide(&format!("changed the attributes of {}", stream.printable())));
-            }
+        if finding.can_clean_attributes() && clean::attributes(client, stream, text)? {
+            say(text.hide(&format!("changed the attributes of {}", stream.printable())));
         }
     }
-    Ok(has_tried)
+    Ok(())
 }
 
 /// After the first match, the exit code 3 would tell a script that there was nothing to do.
@@ -169,24 +186,33 @@ fn unfinished(failure: Failure) -> Failure {
     failure.within("the text may still be stored".to_owned())
 }
 
-fn still_there(findings: &[Finding], mut refusals: Refusals) -> Failure {
+/// Fails with each reason why a reader may still get the text.
+fn check_gone(survey: &Survey, mut refusals: Refusals) -> Outcome {
     let mut exit = Exit::Failed;
-    let mut causes = Vec::new();
-    for finding in findings {
-        let refusal = refusals.remove(&finding.stream);
+    let mut faults = Vec::new();
+    for finding in &survey.findings {
+        let refusal = refusals.remove(&finding.stream).filter(|_| !finding.ranges().is_empty());
         if refusal.as_ref().is_some_and(Failure::is_conflict) {
             exit = Exit::Conflict;
         }
-        let reasons = refusal.map_or_else(|| finding.obstacles(), |it| vec![it.reason().into()]);
-        let name = finding.stream.printable();
-        causes.extend(reasons.iter().map(|reason| format!("{name}: {reason}")));
+        let found = finding.faults(refusal.as_ref().map(Failure::reason));
+        faults.extend(found.into_iter().map(|fault| (&finding.stream, fault)));
     }
-    Failure::new(exit, format!("the text is still in {}", streams(findings.len())))
-        .causes(causes)
-        .hint(
-            "the manual's page \"Deletion and erasure\" lists the remedies, such as the recipe \
-             \"Discard the history\" for a snapshot",
-        )
+    faults.extend(survey.running_answers.iter().map(|answer| (answer, Fault::running_answer())));
+    if faults.is_empty() {
+        return Ok(());
+    }
+    let count = faults.iter().map(|(stream, _)| stream).collect::<BTreeSet<_>>().len();
+    let certain = survey.findings.iter().filter(|finding| finding.has_text()).count();
+    let what = if count == certain {
+        format!("the text is still in {}", streams(count))
+    } else {
+        format!("the text may still be readable in {}", streams(count))
+    };
+    let causes = faults.iter().map(|(stream, it)| format!("{}: {}", stream.printable(), it.reason));
+    let remedies: BTreeSet<_> = faults.iter().map(|(_, fault)| fault.remedy).collect();
+    let hints: Vec<_> = remedies.into_iter().map(Remedy::hint).collect();
+    Err(Failure::new(exit, what).causes(causes).hint(hints.join("; ")))
 }
 
 fn streams(count: usize) -> String {

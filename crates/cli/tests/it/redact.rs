@@ -1,5 +1,8 @@
 //! `headwater redact`: what it finds, what it changes, and when it reports success.
 
+mod hidden;
+mod promise;
+
 use std::fs;
 use std::sync::{Arc, Mutex};
 
@@ -146,16 +149,16 @@ fn json_inside_a_string_or_a_text_stream_loses_the_escaped_text() {
 #[test]
 fn prefixes_select_the_streams() {
     let setup = Setup::new();
-    for name in ["answer-7.a", "answer-7.b", "answer-8.a", "chat-7"] {
+    for name in ["notes-7.a", "notes-7.b", "notes-8.a", "run-7.a"] {
         setup.server.create_json(&format!("demo/{name}"), r#""hunter2""#);
     }
-    let said = setup.redact("demo --prefix answer-7. --prefix chat-7");
+    let said = setup.redact("demo --prefix notes-7. --prefix run-7.");
     assert!(said.stderr.contains("a last search of 3 streams"), "{said:?}");
     said.ok();
-    for name in ["answer-7.a", "answer-7.b", "chat-7"] {
+    for name in ["notes-7.a", "notes-7.b", "run-7.a"] {
         assert_eq!(setup.read(&format!("demo/{name}")), r#""xxxxxxx""#);
     }
-    assert_eq!(setup.read("demo/answer-8.a"), r#""hunter2""#);
+    assert_eq!(setup.read("demo/notes-8.a"), r#""hunter2""#);
     assert!(setup.redact("demo --prefix none").fails_with(3).contains("no match in 0 streams"));
 }
 

@@ -3,11 +3,13 @@
 use std::collections::BTreeMap;
 
 use headwater_contract::{NewRedaction, RedactedRange, Redaction};
+use headwater_core::content::Mode;
 use headwater_core::json::RawJson;
 use http::Method;
 use serde_json::json;
 
-use super::finding::{Finding, Reader, is_gone};
+use super::finding::Finding;
+use super::reader::{Reader, is_gone};
 use super::search::Search;
 use super::text::Text;
 use crate::address::StreamAddress;
@@ -33,7 +35,7 @@ pub(super) fn messages(
     finding: &Finding,
     text: &Text,
 ) -> Result<Attempt, Failure> {
-    let ranges = finding.messages.ranges().iter();
+    let ranges = finding.ranges().iter();
     let ranges = ranges.map(|it| RedactedRange { offset: it.start, length: it.end - it.start });
     let mut request = NewRedaction { ranges: ranges.collect(), keep_snapshots: Vec::new() };
     let outdated = Ok(Attempt::Done(Vec::new()));
@@ -60,8 +62,9 @@ pub(super) fn messages(
         // No handle could rebuild this snapshot, since its history is discarded.
         let snapshot = Reader::with(client, &holder, |reader| reader.search_snapshot(text))?;
         let Some(snapshot) = snapshot.flatten() else { return outdated };
-        if snapshot.has_text || !snapshot.is_json {
-            let fault = if snapshot.has_text { "has the text" } else { "is not JSON" };
+        let has_text = snapshot.matches.has_text();
+        if has_text || !snapshot.is_json {
+            let fault = if has_text { "has the text" } else { "is not JSON" };
             let name = holder.printable();
             let why = format!("the snapshot of {name} stands for discarded history, and {fault}");
             return Ok(Attempt::Refused(Failure::new(Exit::Conflict, why)));
@@ -112,13 +115,13 @@ pub(super) fn attributes(
 
 /// The JSON object with `x` in place of the text. `None` if it lacks the text, or would keep it.
 fn overwritten(object: &[u8], text: &Text) -> Option<Vec<u8>> {
-    let search = |object: &[u8]| Search::of_document(text.patterns(), true, object);
+    let search = |object: &[u8]| Search::of_document(text.pattern(), Mode::Json, object);
     let mut after = object.to_vec();
-    for range in search(object).ranges() {
+    for range in search(object).ranges(text.includes_parts()) {
         let (start, end) = (usize::try_from(range.start).ok()?, usize::try_from(range.end).ok()?);
         after.get_mut(start..end)?.fill(b'x');
     }
-    (after != object && search(&after).is_empty()).then_some(after)
+    (after != object && !search(&after).has_text()).then_some(after)
 }
 
 /// The body of a `PATCH`, which keeps concurrent changes of other members. `None` if a name has

@@ -1,57 +1,50 @@
-//! Searches the messages, the snapshot and the attributes of one stream.
+//! What the search of one stream has found, and whether a reader may still get the text from it.
 
-use std::fmt;
-use std::io;
+use std::ops::Range;
 
-use headwater_contract::{Snapshot, member};
-use http::Method;
-use serde::de::IgnoredAny;
+use headwater_contract::member;
+use headwater_core::content::Mode;
 use serde_json::Value;
 
+use super::reader::Reader;
 use super::search::{Matches, RANGES_MAX, Search};
 use super::text::Text;
 use crate::address::StreamAddress;
-use crate::client::incarnation::Pin;
-use crate::client::page::{FRAMES, PAGE_BYTES, PAGE_BYTES_MAX, has_frames, offset_number};
-use crate::client::{ATTRIBUTES_BYTES_MAX, Call, Client, batch, retry, snapshot_body, typed};
-use crate::failure::{Exit, Failure};
-use crate::json;
-use crate::output::screen::say;
-use crate::parallel::pipeline;
+use crate::client::Client;
+use crate::failure::Failure;
 
-/// Where a stream has the text.
+/// The command fails if the parts in one stream cover so much of the text. Less is often harmless,
+/// such as the public prefix of a key.
+const HARMFUL_PERCENT: usize = 50;
+
+/// Where a stream has the text or parts of it.
 pub(super) struct Finding {
     pub(super) stream: StreamAddress,
     pub(super) incarnation: String,
-    pub(super) messages: Matches,
-    attributes: Matches,
-    is_in_snapshot: bool,
+    pub(super) is_closed: bool,
     pub(super) has_forks: bool,
-    /// The path of its source, if the stream has inherited a match.
+    /// The path of its source, if the stream has inherited something to overwrite.
     pub(super) source_path: Option<String>,
+    messages: Matches,
+    snapshot: Matches,
+    attributes: Matches,
+    percent_covered: usize,
+    /// Whether the parts are to be overwritten too.
+    with_parts: bool,
 }
 
-/// The result of the search of a snapshot.
-pub(super) struct SearchedSnapshot {
-    pub(super) digest: String,
-    pub(super) is_json: bool,
-    pub(super) has_text: bool,
+/// A reason why a reader may still get the text from a stream.
+pub(super) struct Fault {
+    pub(super) reason: String,
+    pub(super) remedy: Remedy,
 }
 
-/// Reads one incarnation of a stream. Its requests name the incarnation, so no cache can answer
-/// them with a page from before a redaction.
-pub(super) struct Reader<'a> {
-    client: &'a Client,
-    stream: &'a StreamAddress,
-    pin: Pin,
-    info: Value,
-}
-
-/// The frames of whole messages.
-struct Page {
-    start: u64,
-    end: u64,
-    frames: Vec<u8>,
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Remedy {
+    Parts,
+    Answer,
+    Document,
+    Manual,
 }
 
 impl Finding {
@@ -63,45 +56,106 @@ impl Finding {
     ) -> Result<Option<Self>, Failure> {
         Reader::with(client, stream, |reader| {
             let messages = reader.search_messages(text)?;
-            let attributes = Search::of_document(text.patterns(), true, &reader.attributes()?);
+            let snapshot = reader.search_snapshot(text)?.map(|it| it.matches).unwrap_or_default();
+            let attributes = Search::of_document(text.pattern(), Mode::Json, &reader.attributes()?);
             let source = &reader.info[member!(StreamInfo.source)];
-            let is_inherited = |end| messages.ranges().first().is_some_and(|it| it.start < end);
+            let first = messages.ranges(text.includes_parts()).first();
+            let is_inherited = |end| first.is_some_and(|it| it.start < end);
             let has_inherited =
                 source[member!(ForkSource.offset)].as_u64().is_some_and(is_inherited);
             let source_path = source[member!(ForkSource.path)].as_str().filter(|_| has_inherited);
+            let searches = [&messages, &snapshot, &attributes];
             Ok(Self {
                 stream: stream.clone(),
                 incarnation: reader.member(member!(StreamEntry.incarnation), Value::as_str)?.into(),
-                is_in_snapshot: reader.search_snapshot(text)?.is_some_and(|it| it.has_text),
+                is_closed: reader.is_closed(),
                 has_forks: reader.info[member!(StreamInfo.has_forks)] == true,
                 source_path: source_path.map(str::to_owned),
+                percent_covered: Matches::percent_covered(text.pattern(), &searches),
+                with_parts: text.includes_parts(),
                 messages,
+                snapshot,
                 attributes,
             })
         })
     }
 
-    pub(super) fn has_text(&self) -> bool {
-        !self.messages.is_empty() || !self.attributes.is_empty() || self.is_in_snapshot
+    /// Whether there is nothing to say about the stream.
+    pub(super) fn is_clean(&self) -> bool {
+        self.percent_covered == 0 && self.faults(None).is_empty()
     }
 
-    pub(super) fn can_clean_messages(&self) -> bool {
-        !self.messages.ranges().is_empty()
+    /// Whether the stream has the whole text.
+    pub(super) fn has_text(&self) -> bool {
+        self.places().iter().any(|(_, matches)| matches.has_text())
+    }
+
+    /// The ranges of its messages to overwrite.
+    pub(super) fn ranges(&self) -> &[Range<u64>] {
+        self.messages.ranges(self.with_parts)
     }
 
     /// A change of the attributes must not send the text, so it has to remove every match.
     pub(super) fn can_clean_attributes(&self) -> bool {
-        !self.attributes.ranges().is_empty() && self.attributes.outside().is_none()
+        !self.attributes.ranges(self.with_parts).is_empty() && self.attributes.outside().is_none()
     }
 
-    /// Why the stream still has the text after the command's redactions.
-    pub(super) fn obstacles(&self) -> Vec<String> {
+    /// The lines that the user gets before the question.
+    pub(super) fn listing(&self) -> impl Iterator<Item = String> {
+        let in_messages = match self.messages.ranges(false) {
+            [] => self.messages.has_text().then(|| "its messages".to_owned()),
+            [only] => Some(format!("1 range at offset {}", only.start)),
+            all @ [first, ..] => Some(format!("{} ranges from offset {}", all.len(), first.start)),
+        };
+        let others = self.places().into_iter().skip(1).filter(|(_, matches)| matches.has_text());
+        let places: Vec<_> =
+            in_messages.as_deref().into_iter().chain(others.map(|(place, _)| place)).collect();
+        let whole = self.has_text().then(|| format!("the text in {}", places.join(", ")));
+        let name = self.stream.printable();
+        whole.into_iter().chain(self.parts()).map(move |found| format!("{name} has {found}"))
+    }
+
+    /// Names the parts that stay, unless they are a fault.
+    pub(super) fn harmless_parts(&self) -> Option<String> {
+        let parts = self.parts().filter(|_| !self.has_harmful_parts())?;
+        Some(format!("note: {} still has {parts}", self.stream.printable()))
+    }
+
+    /// The faults after the command's redactions. `refusal` is why the server has refused one.
+    pub(super) fn faults(&self, refusal: Option<&str>) -> Vec<Fault> {
+        let obstacles = refusal.map_or_else(|| self.obstacles(), |it| vec![it.to_owned()]);
+        let mut faults: Vec<_> = obstacles.into_iter().map(|it| Remedy::Manual.of(it)).collect();
+        if let Some(parts) = self.parts().filter(|_| self.has_harmful_parts()) {
+            let remedy = if self.with_parts { Remedy::Manual } else { Remedy::Parts };
+            faults.push(remedy.of(format!("it has {parts}")));
+        }
+        for (place, matches) in self.places() {
+            let (remedy, why) = if matches.is_binary {
+                (Remedy::Document, "binary content")
+            } else if matches.has_dropped_beginning {
+                (Remedy::Manual, "too many JSON paths to join all their strings")
+            } else if matches.has_cut_line {
+                (Remedy::Manual, "a line that is too long to join its strings")
+            } else {
+                continue;
+            };
+            faults.push(remedy.of(format!("not searchable, because of {why} in {place}")));
+        }
+        faults
+    }
+
+    fn has_harmful_parts(&self) -> bool {
+        self.with_parts || (self.percent_covered >= HARMFUL_PERCENT && !self.has_text())
+    }
+
+    /// Why the stream still has something that the command was to overwrite.
+    fn obstacles(&self) -> Vec<String> {
         let mut obstacles = Vec::new();
-        if self.messages.has_too_many() {
+        if self.messages.has_too_many(self.with_parts) {
             obstacles.push(format!("it is in more than {RANGES_MAX} ranges, which is the limit"));
-        } else if self.can_clean_messages() || self.can_clean_attributes() {
+        } else if !self.ranges().is_empty() || self.can_clean_attributes() {
             obstacles.push("it comes back after each redaction; stop the writer".to_owned());
-        } else if self.is_in_snapshot {
+        } else if self.snapshot.has_text() {
             obstacles.push("the snapshot has it, and covers no message to redact".to_owned());
         }
         if let Some(offset) = self.messages.outside() {
@@ -113,163 +167,72 @@ impl Finding {
         }
         obstacles
     }
-}
 
-impl fmt::Display for Finding {
-    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let in_messages = match self.messages.ranges() {
-            [] => (!self.messages.is_empty()).then(|| "its messages".to_owned()),
-            [only] => Some(format!("1 range at offset {}", only.start)),
-            all @ [first, ..] => Some(format!("{} ranges from offset {}", all.len(), first.start)),
-        };
-        let places = [
-            in_messages.as_deref(),
-            self.is_in_snapshot.then_some("its snapshot"),
-            (!self.attributes.is_empty()).then_some("its attributes"),
-        ];
-        let places: Vec<&str> = places.into_iter().flatten().collect();
-        write!(formatter, "{} has the text in {}", self.stream.printable(), places.join(", "))
-    }
-}
-
-impl<'a> Reader<'a> {
-    /// Runs `read`, and repeats it if the stream or its snapshot is replaced meanwhile. Returns
-    /// `None` if the stream is deleted or has expired.
-    pub(super) fn with<T>(
-        client: &'a Client,
-        stream: &'a StreamAddress,
-        read: impl Fn(&Self) -> Result<T, Failure>,
-    ) -> Result<Option<T>, Failure> {
-        retry::while_stale(|| match Self::open(client, stream).and_then(|reader| read(&reader)) {
-            Err(failure) if is_gone(&failure) => Ok(None),
-            Err(failure) if failure.is_conflict() => Err(failure.stale()),
-            read => read.map(Some),
-        })
-    }
-
-    fn open(client: &'a Client, stream: &'a StreamAddress) -> Result<Self, Failure> {
-        let reader = Self { client, stream, pin: Pin::default(), info: Value::Null };
-        let info = reader.get(Some("info")).send_with_retries()?.json()?;
-        Ok(Self { info, ..reader })
-    }
-
-    /// Starts a request about this incarnation. `verb` completes "cannot … the stream".
-    pub(super) fn call(&self, method: Method, resource: Option<&str>, verb: &str) -> Call<'a> {
-        let what = format!("{verb} {}", self.stream);
-        self.client.stream_call(method, self.stream, resource, what).pinned(&self.pin)
-    }
-
-    fn get(&self, resource: Option<&str>) -> Call<'a> {
-        self.call(Method::GET, resource, "search")
-    }
-
-    fn member<'s, T>(
-        &'s self,
-        name: &str,
-        convert: fn(&'s Value) -> Option<T>,
-    ) -> Result<T, Failure> {
-        convert(&self.info[name]).ok_or_else(|| {
-            Failure::new(Exit::Failed, format!("cannot search {}", self.stream.printable()))
-                .causes([format!("its details lack {name}; is this a Headwater server?")])
-        })
-    }
-
-    pub(super) fn attributes(&self) -> Result<Vec<u8>, Failure> {
-        self.get(Some("attrs")).send_with_retries()?.json_text(ATTRIBUTES_BYTES_MAX)
-    }
-
-    /// `None` if the stream has no snapshot, or only a placeholder.
-    pub(super) fn search_snapshot(&self, text: &Text) -> Result<Option<SearchedSnapshot>, Failure> {
-        let snapshot: Option<Snapshot> = typed::parse(&self.info[member!(StreamInfo.snapshot)])?;
-        if snapshot.is_none_or(|snapshot| snapshot.placeholder) {
-            return Ok(None);
+    /// Describes the parts, for example as "2 parts of 14 to 20 bytes in its snapshot".
+    fn parts(&self) -> Option<String> {
+        let mut places = Vec::new();
+        for (index, (place, matches)) in self.places().into_iter().enumerate() {
+            let Some((offset, first)) = matches.parts().next() else { continue };
+            let (shortest, longest) = matches
+                .parts()
+                .fold((first, first), |(min, max), (_, len)| (min.min(len), max.max(len)));
+            let count = match matches.parts().len() {
+                1 => "1 part".to_owned(),
+                RANGES_MAX => format!("{RANGES_MAX} or more parts"),
+                count => format!("{count} parts"),
+            };
+            let from = if shortest == longest { String::new() } else { format!("{shortest} to ") };
+            let place =
+                if index == 0 { format!("from offset {offset}") } else { format!("in {place}") };
+            places.push(format!("{count} of {from}{longest} bytes {place}"));
         }
-        // The server redirects to the newest snapshot, which may be later than that in `info`.
-        let mut response = self.get(Some("snapshot")).send_with_retries()?;
-        let body = snapshot_body::receive(&mut response, self.get(Some("info")), PAGE_BYTES_MAX)?;
-        let body = json::without_mark(&body);
-        let is_json = serde_json::from_slice::<IgnoredAny>(body).is_ok();
-        Ok(Some(SearchedSnapshot {
-            digest: response.promised("stream-snapshot-digest")?.to_owned(),
-            is_json,
-            has_text: !Search::of_document(text.patterns(), is_json, body).is_empty(),
-        }))
-    }
-
-    /// Searches each page while it requests the next one. It stops at the tail that the stream had
-    /// at the beginning, so that a fast writer cannot keep it busy.
-    fn search_messages(&self, text: &Text) -> Result<Matches, Failure> {
-        let is_json = json::is_json(self.member(member!(StreamEntry.content_type), Value::as_str)?);
-        let tail = self.member(member!(StreamEntry.tail_offset), Value::as_u64)?;
-        let mut next = self.member(member!(StreamEntry.retained_offset), Value::as_u64)?;
-        let (mut search, mut searched_end) = (Search::new(text.patterns(), is_json), next);
-        let request_pages = |pass: &dyn Fn(Page) -> Result<(), Failure>| {
-            while next < tail {
-                match self.page(next, is_json) {
-                    Ok(page) => {
-                        next = page.end;
-                        pass(page)?;
-                    }
-                    Err(failure) => {
-                        let retained = failure.retained_offset().and_then(offset_number);
-                        next = retained.filter(|retained| *retained > next).ok_or(failure)?;
-                    }
-                }
-            }
-            Ok(())
+        // The windows of a whole copy count too, so the share would tell nothing about the parts.
+        let share = if self.has_text() {
+            "parts".to_owned()
+        } else {
+            format!("{} %", self.percent_covered)
         };
-        pipeline(request_pages, |page: Page| {
-            if page.start != searched_end {
-                // All that was searched so far has been discarded meanwhile.
-                search = Search::new(text.patterns(), is_json);
+        (!places.is_empty()).then(|| format!("{share} of the text: {}", places.join(", ")))
+    }
+
+    fn places(&self) -> [(&'static str, &Matches); 3] {
+        [
+            ("its messages", &self.messages),
+            ("its snapshot", &self.snapshot),
+            ("its attributes", &self.attributes),
+        ]
+    }
+}
+
+impl Fault {
+    pub(super) fn running_answer() -> Self {
+        Remedy::Answer.of("this answer is still running, and can repeat the text".to_owned())
+    }
+}
+
+impl Remedy {
+    pub(super) fn hint(self) -> &'static str {
+        match self {
+            Self::Parts => {
+                "--parts overwrites the parts too, and if they are harmless, leave them out of the \
+                 file"
             }
-            searched_end = page.start;
-            for message in page.messages() {
-                search.add(searched_end, message);
-                searched_end += stored_len(message, is_json);
+            Self::Answer => {
+                "repeat the command when the answer has ended, or after `headwater close` if \
+                 nothing writes it any more"
             }
-            Ok(())
-        })?;
-        if search.has_forgotten() {
-            say(text.hide(&format!(
-                "warning: {} has so many JSON paths that the search misses a text whose pieces are \
-                 far apart",
-                self.stream.printable()
-            )));
+            Self::Document => {
+                "for a shared document, follow the recipe in the manual, at \
+                 docs/guides/documents.md#remove-a-secret"
+            }
+            Self::Manual => {
+                "the manual's page \"Deletion and erasure\" lists the remedies, such as the recipe \
+                 \"Discard the history\" for a snapshot"
+            }
         }
-        Ok(search.finish())
     }
 
-    fn page(&self, start: u64, is_json: bool) -> Result<Page, Failure> {
-        let call = self.get(None).header("accept", FRAMES).query("max_bytes", PAGE_BYTES);
-        let mut response = call.query("offset", format!("{start:020}")).send_with_retries()?;
-        let end = offset_number(response.promised("stream-next-offset")?);
-        let Some(end) = end.filter(|end| *end > start && has_frames(&response)) else {
-            return Err(response.protocol_error(format_args!("got no frames at offset {start}")));
-        };
-        let page = Page { start, end, frames: response.bytes(PAGE_BYTES_MAX)? };
-        // With a wrong length, the ranges would overwrite other data.
-        if page.messages().map(|it| stored_len(it, is_json)).sum::<u64>() != end - start {
-            let error = io::Error::other("its messages do not add up to its offsets");
-            return Err(response.on_lost()(&error));
-        }
-        Ok(page)
+    fn of(self, reason: String) -> Fault {
+        Fault { reason, remedy: self }
     }
-}
-
-impl Page {
-    fn messages(&self) -> impl Iterator<Item = &[u8]> {
-        let mut frames = &self.frames[..];
-        std::iter::from_fn(move || batch::take_frame(&mut frames))
-    }
-}
-
-/// Offsets count a separator after each JSON message.
-fn stored_len(message: &[u8], is_json: bool) -> u64 {
-    message.len() as u64 + u64::from(is_json)
-}
-
-/// Whether the server says that the stream does not exist. A bare 404 can be that of a proxy.
-pub(super) fn is_gone(failure: &Failure) -> bool {
-    matches!(failure.code(), Some("STREAM_NOT_FOUND" | "STREAM_DELETED" | "BUCKET_NOT_FOUND"))
 }

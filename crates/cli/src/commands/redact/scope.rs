@@ -1,11 +1,14 @@
-//! The streams that the command searches: the selected ones, and those that share their messages.
+//! The streams that the command searches: the selected ones, the answers of selected chats, and the
+//! streams that share their messages.
 
 use std::collections::BTreeSet;
 
 use headwater_contract::member;
 use http::Method;
 
-use super::finding::{Finding, is_gone};
+use super::chats::{Answers, Chats};
+use super::finding::Finding;
+use super::reader::is_gone;
 use super::text::Text;
 use crate::address::StreamAddress;
 use crate::client::Client;
@@ -27,6 +30,14 @@ pub(super) struct Scope {
     searched_count: usize,
 }
 
+/// The result of one search of all streams.
+pub(super) struct Survey {
+    /// The streams that have the text or a part of it, or that cannot be searched.
+    pub(super) findings: Vec<Finding>,
+    /// The answers of redacted chats that were open when their search began.
+    pub(super) running_answers: Vec<StreamAddress>,
+}
+
 /// One search of all streams.
 struct Pass<'a> {
     client: &'a Client,
@@ -34,6 +45,7 @@ struct Pass<'a> {
     seen: BTreeSet<StreamAddress>,
     searched_count: usize,
     findings: Vec<Finding>,
+    chats: Chats,
 }
 
 impl Scope {
@@ -43,11 +55,6 @@ impl Scope {
 
     pub(super) fn of_selections(selections: Vec<Selection>) -> Self {
         Self { selections, ..Self::default() }
-    }
-
-    /// The stream that the command line names.
-    pub(super) fn named(&self) -> Option<&StreamAddress> {
-        self.named.as_ref()
     }
 
     /// Returns false if it was added before.
@@ -60,15 +67,21 @@ impl Scope {
         self.searched_count
     }
 
-    /// Returns the streams that have the text. All are searched before any is redacted: if a fork
-    /// has inherited the beginning of a match, nothing would find the rest afterwards.
-    pub(super) fn search(&mut self, client: &Client, text: &Text) -> Result<Vec<Finding>, Failure> {
-        let mut pass =
-            Pass { client, text, seen: BTreeSet::new(), searched_count: 0, findings: Vec::new() };
+    /// All streams are searched before any is redacted: if a fork has inherited the beginning of a
+    /// match, nothing would find the rest afterwards.
+    pub(super) fn search(&mut self, client: &Client, text: &Text) -> Result<Survey, Failure> {
+        let (seen, findings, chats) = Default::default();
+        let mut pass = Pass { client, text, seen, searched_count: 0, findings, chats };
         pass.search(self.named.iter().chain(&self.redacted).cloned().collect())?;
+        let mut answers = Answers::default();
+        answers.add_chats(client, self.named.as_slice());
         for selection in &self.selections {
-            selection.each_page(client, |streams| pass.search(streams.to_vec()))?;
+            selection.each_page(client, |streams| {
+                answers.add_chats(client, streams);
+                pass.search(streams.to_vec())
+            })?;
         }
+        answers.each_page(client, |streams| pass.search(streams))?;
         let is_first = self.searched_count == 0;
         if let Some(stream) = self.named.as_ref().filter(|_| is_first && pass.searched_count == 0) {
             // The server says why the stream is missing.
@@ -76,7 +89,7 @@ impl Scope {
         }
         self.searched_count = pass.searched_count;
         pass.findings.sort_by(|a, b| a.stream.cmp(&b.stream));
-        Ok(pass.findings)
+        Ok(Survey { findings: pass.findings, running_answers: pass.chats.running_answers(client)? })
     }
 }
 
@@ -98,8 +111,11 @@ impl Pass<'_> {
                 |_, result: Result<_, Failure>| {
                     let (relatives, finding) = result?;
                     streams.extend(relatives);
-                    self.searched_count += usize::from(finding.is_some());
-                    self.findings.extend(finding.filter(Finding::has_text));
+                    if let Some(finding) = finding {
+                        self.searched_count += 1;
+                        self.chats.add(client, &finding);
+                        self.findings.extend(Some(finding).filter(|it| !it.is_clean()));
+                    }
                     Ok(())
                 },
             )?;

@@ -1,98 +1,139 @@
-//! Finds a text in the messages of a stream, also if it is split over several of them.
+//! Finds a text and its parts in the messages of a stream, however it is split and escaped.
 //!
-//! The search joins all messages of a stream of bytes. In JSON, it joins the decoded strings that
-//! have the same path. It keeps no joined text, but only the beginning of a match that a later
-//! message may complete.
+//! In JSON, the search joins the strings that belong together (`json`). In other streams, it joins
+//! all messages, and also the strings of the JSON in their lines (`lines`). `joins` collects the
+//! joined bytes. `joined` searches them as they are, and again after each level of `escapes`.
 
-mod beginnings;
+mod binary;
+mod escapes;
+mod firsts;
+mod joined;
+mod joins;
 mod json;
+mod lines;
 mod matches;
 mod pattern;
 #[cfg(test)]
 mod tests;
 
-use self::beginnings::Beginnings;
+use std::ops::Range;
+
+use headwater_core::content::Mode;
+
+use self::binary::BinaryCheck;
+use self::joins::{Joins, Key};
+use self::json::{Role, Walker};
+use self::lines::{Line, Lines};
 pub(super) use self::matches::{Matches, RANGES_MAX};
 pub(super) use self::pattern::Pattern;
-use self::pattern::{Beginning, Piece};
 
 /// The search of one stream, which gets the messages in their order.
 pub(super) struct Search<'a> {
-    is_json: bool,
-    /// Each pattern, with the matches of it that have begun.
-    patterns: Vec<(&'a Pattern, Beginnings)>,
-    walker: json::Walker,
-    matches: Matches,
+    mode: Mode,
+    strings: Strings<'a>,
+    lines: Lines,
+    binary: BinaryCheck,
+}
+
+/// Adds each string of a JSON text to the joins that it belongs to.
+struct Strings<'a> {
+    pattern: &'a Pattern,
+    walker: Walker,
+    joins: Joins<'a>,
+    /// In a single JSON text, no two strings have the same path with the same indexes.
+    is_single_text: bool,
 }
 
 impl<'a> Search<'a> {
-    pub(super) fn new(patterns: &'a [Pattern], is_json: bool) -> Self {
-        Self {
-            is_json,
-            patterns: patterns.iter().map(|pattern| (pattern, Beginnings::default())).collect(),
-            walker: json::Walker::default(),
-            // In JSON, adjacent bytes of a match are in one string. Elsewhere they can be in two
-            // messages, which one range must not span.
-            matches: Matches::new(is_json),
-        }
+    pub(super) fn new(pattern: &'a Pattern, mode: Mode) -> Self {
+        // In JSON, adjacent bytes of a match are in one string. Elsewhere they can be in two
+        // messages, which one range must not span.
+        let joins = Joins::new(pattern, Matches::new(mode == Mode::Json));
+        let strings = Strings { pattern, walker: Walker::default(), joins, is_single_text: false };
+        Self { mode, strings, lines: Lines::default(), binary: BinaryCheck::default() }
     }
 
     /// Searches a snapshot or the attributes.
-    pub(super) fn of_document(patterns: &'a [Pattern], is_json: bool, document: &[u8]) -> Matches {
-        let mut search = Self::new(patterns, is_json);
+    pub(super) fn of_document(pattern: &'a Pattern, mode: Mode, document: &[u8]) -> Matches {
+        let mut search = Self::new(pattern, mode);
+        search.strings.is_single_text = mode == Mode::Json;
         search.add(0, document);
         search.finish()
     }
 
     /// Searches the message that begins at `offset`.
     pub(super) fn add(&mut self, offset: u64, message: &[u8]) {
-        let matches = &mut self.matches;
-        for (pattern, beginnings) in &mut self.patterns {
-            if !self.is_json {
-                let piece = Piece::literal(offset, message);
-                beginnings.update(0, |beginning| pattern.advance(beginning, &piece, matches));
-                continue;
-            }
-            // The matches in the undecoded message show the text in a number, or around a quote.
-            let mut undecoded = pattern.find_all(message).peekable();
-            self.walker.each_string(message, |string| {
-                let json::Text { content, path, .. } = string;
-                while let Some(found) = undecoded.next_if(|found| found.start < content.end) {
-                    if found.start < content.start || found.end > content.end {
-                        matches.add_outside(offset + found.start as u64);
-                    }
-                }
-                let mut advance = |beginning: &mut Beginning| {
-                    string
-                        .each_piece(offset, message, |it| pattern.advance(beginning, it, matches));
-                };
-                match path {
-                    Some(path) => {
-                        beginnings.update(path.exact, &mut advance);
-                        if path.without_indexes != path.exact {
-                            beginnings.update(path.without_indexes, advance);
-                        }
-                    }
-                    // The name of a member is joined with nothing.
-                    None if content.len() >= pattern.text().len() => {
-                        advance(&mut Beginning::default());
-                    }
-                    None => {}
-                }
-            });
-            if let Some(found) = undecoded.next() {
-                matches.add_outside(offset + found.start as u64);
-            }
+        if self.mode == Mode::Json {
+            self.strings.add(&Line::in_message(offset, message));
+            self.strings.find_outside(offset, message);
+            return;
         }
-    }
-
-    /// Whether the search has dropped the beginning of a match, to limit its memory.
-    pub(super) fn has_forgotten(&self) -> bool {
-        self.patterns.iter().any(|(_, beginnings)| beginnings.has_forgotten())
+        if self.mode == Mode::Binary {
+            self.binary.add(offset, message);
+        }
+        self.strings.joins.add(Key::Messages, offset, message);
+        self.lines.add(offset, message, |line| self.strings.add_line(line));
     }
 
     pub(super) fn finish(mut self) -> Matches {
-        self.matches.merge();
-        self.matches
+        self.lines.end_line(|line| self.strings.add_line(line));
+        let mut matches = self.strings.joins.finish();
+        matches.is_binary = self.binary.is_binary();
+        matches.has_cut_line = self.lines.has_cut_json();
+        matches
+    }
+}
+
+impl Strings<'_> {
+    /// Adds a line of a stream that is not JSON, such as NDJSON or server-sent events.
+    fn add_line(&mut self, line: &Line<'_>) {
+        if let Some(data) = line.plain_event_data() {
+            line.each_piece(data, |offset, piece| self.joins.add(Key::EventData, offset, piece));
+        }
+        if memchr::memchr(b'"', line.bytes()).is_some() {
+            self.add(line);
+        }
+    }
+
+    fn add(&mut self, json: &Line<'_>) {
+        let Self { pattern, walker, joins, is_single_text } = self;
+        let add = |joins: &mut Joins<'_>, key, content: &Range<usize>| {
+            json.each_piece(content.clone(), |offset, piece| joins.add(key, offset, piece));
+        };
+        walker.each_string(json.bytes(), |content, role| match role {
+            Role::Name if content.len() < pattern.shortest_match() => {}
+            Role::Name => {
+                add(joins, Key::Names, content);
+                joins.end_name();
+            }
+            Role::Value(path) => {
+                add(joins, Key::Path(path.without_indexes), content);
+                if path.exact != path.without_indexes && !*is_single_text {
+                    add(joins, Key::Path(path.exact), content);
+                }
+            }
+            Role::BesideId(hash) => add(joins, Key::Id(hash), content),
+        });
+    }
+
+    /// A match in the undecoded message shows the text in a number, or around a quote.
+    fn find_outside(&mut self, offset: u64, message: &[u8]) {
+        for finder in self.pattern.spellings() {
+            let len = finder.needle().len();
+            if message.len() < len || finder.find(message).is_none() {
+                continue;
+            }
+            let (mut starts, mut outside) = (finder.find_iter(message).peekable(), None);
+            self.walker.each_string(message, |content, _| {
+                while let Some(start) = starts.next_if(|start| *start < content.end) {
+                    if start < content.start || start + len > content.end {
+                        outside.get_or_insert(start);
+                    }
+                }
+            });
+            if let Some(start) = outside.or(starts.next()) {
+                self.joins.matches.add_outside(offset + start as u64);
+            }
+        }
     }
 }

@@ -1,15 +1,13 @@
 //! Reads the text to redact, and keeps it out of all messages.
 
-use std::collections::BTreeSet;
 use std::fs::File;
 use std::io::{self, Read as _};
 use std::path::Path;
 
-use serde_json::Value;
+use headwater_core::content::Mode;
 
-use super::search::Pattern;
+use super::search::{Pattern, Search};
 use crate::failure::{Exit, Failure};
-use crate::json;
 
 /// A shorter text, such as a PIN, occurs by chance in ids, and a redaction would destroy them.
 const TEXT_BYTES_MIN: usize = 6;
@@ -20,13 +18,13 @@ const FILE_BYTES_MAX: usize = 4 * TEXT_BYTES_MAX;
 
 /// The text to redact. It has no `Debug` or `Display`, so that nothing prints it.
 pub(super) struct Text {
-    /// One for each of its [`spellings`].
-    patterns: Vec<Pattern>,
+    pattern: Pattern,
+    includes_parts: bool,
 }
 
 impl Text {
     /// An error does not name the file, since the user may have typed the text in its place.
-    pub(super) fn read(file: &Path) -> Result<Self, Failure> {
+    pub(super) fn read(file: &Path, includes_parts: bool) -> Result<Self, Failure> {
         let (mut bytes, limit) = (Vec::new(), FILE_BYTES_MAX as u64 + 1);
         let read = if file == Path::new("-") {
             io::stdin().take(limit).read_to_end(&mut bytes)
@@ -34,11 +32,12 @@ impl Text {
             File::open(file).and_then(|file| file.take(limit).read_to_end(&mut bytes))
         };
         read.map_err(|error| Failure::because(Exit::Usage, "cannot read --text-file", &error))?;
-        Self::decode(&bytes)
-            .map_err(|why| Failure::new(Exit::Usage, "cannot use --text-file").causes([why]))
+        let text = Self::decode(&bytes)
+            .map_err(|why| Failure::new(Exit::Usage, "cannot use --text-file").causes([why]))?;
+        Ok(Self { pattern: Pattern::new(&text), includes_parts })
     }
 
-    fn decode(bytes: &[u8]) -> Result<Self, String> {
+    fn decode(bytes: &[u8]) -> Result<String, String> {
         // A byte order mark takes precedence over UTF-8.
         let (text, encoding, is_malformed) = encoding_rs::UTF_8.decode(bytes);
         let text = text.trim_matches(['\r', '\n']);
@@ -63,20 +62,30 @@ impl Text {
         } else if text.bytes().all(|byte| byte == b'x') {
             "the text has only the letter x, which a redaction writes in its place"
         } else {
-            let patterns = spellings(text).iter().map(|it| Pattern::new(it)).collect();
-            return Ok(Self { patterns });
+            return Ok(text.to_owned());
         };
         Err(why.to_owned())
     }
 
-    pub(super) fn patterns(&self) -> &[Pattern] {
-        &self.patterns
+    pub(super) fn pattern(&self) -> &Pattern {
+        &self.pattern
     }
 
-    /// `message` without the text, which can be part of a stream's name.
+    /// Whether the parts of the text are to be overwritten too.
+    pub(super) fn includes_parts(&self) -> bool {
+        self.includes_parts
+    }
+
+    /// `message` without the text and its parts, which can be in the name of a stream.
     pub(super) fn hide(&self, message: &str) -> String {
-        let hide = |message: String, it: &Pattern| message.replace(it.text(), "[the text]");
-        self.patterns.iter().fold(message.to_owned(), hide)
+        let matches = Search::of_document(&self.pattern, Mode::Text, message.as_bytes());
+        let mut hidden = message.as_bytes().to_vec();
+        for range in matches.ranges(true).iter().rev() {
+            let position = |offset| usize::try_from(offset).unwrap_or(hidden.len());
+            let range = position(range.start)..position(range.end);
+            hidden.splice(range, *b"[the text]");
+        }
+        String::from_utf8_lossy(&hidden).into_owned()
     }
 
     pub(super) fn hide_in(&self, mut failure: Failure) -> Failure {
@@ -90,9 +99,9 @@ impl Text {
     }
 
     pub(super) fn hint_without_match(&self) -> &'static str {
-        if self.patterns.iter().any(|pattern| pattern.text().contains('\n')) {
+        if self.pattern.contains(b'\n') {
             "the lines of the file are one text; to redact several texts, run the command for each"
-        } else if self.patterns.iter().all(|pattern| pattern.text().contains('\\')) {
+        } else if self.pattern.contains(b'\\') {
             "JSON strings are searched after decoding, so write the text without their escapes"
         } else {
             "the search is exact, also in upper and lower case, and misses encoded copies"
@@ -100,28 +109,9 @@ impl Text {
     }
 }
 
-/// The forms in which a stream can have `text`. An editor may have changed its line breaks. JSON
-/// inside a string or a text stream, such as the arguments of a model's tool call, has it escaped.
-fn spellings(text: &str) -> BTreeSet<String> {
-    let with_lf = text.replace("\r\n", "\n");
-    let mut spellings = BTreeSet::new();
-    for plain in [with_lf.replace('\n', "\r\n"), with_lf, text.to_owned()] {
-        let quoted = Value::from(plain.as_str()).to_string();
-        let in_ascii = json::for_header(&quoted);
-        spellings.extend([quoted, in_ascii].map(|it| it[1..it.len() - 1].to_owned()));
-        spellings.insert(plain);
-    }
-    spellings
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    fn searched(file: &[u8]) -> Result<Vec<String>, String> {
-        let text = Text::decode(file)?;
-        Ok(text.patterns.iter().map(|pattern| pattern.text().to_owned()).collect())
-    }
 
     #[test]
     fn a_file_has_the_same_text_however_it_is_saved() {
@@ -131,25 +121,16 @@ mod tests {
             let (little, big): (Vec<u8>, Vec<u8>) =
                 (utf16(u16::to_le_bytes), utf16(u16::to_be_bytes));
             for file in [saved.as_bytes(), marked.as_bytes(), &little, &big] {
-                assert_eq!(searched(file).unwrap(), [r"p\u00e4 \u00df", "pä ß"], "{file:?}");
+                assert_eq!(Text::decode(file).unwrap(), "pä ß", "{file:?}");
             }
         }
     }
 
     #[test]
-    fn several_lines_are_searched_with_both_kinds_of_line_break() {
-        for file in ["abc\nde\n", "abc\r\nde\r\n"] {
-            let expected = ["abc\nde", "abc\r\nde", r"abc\nde", r"abc\r\nde"];
-            assert_eq!(searched(file.as_bytes()).unwrap(), expected);
-        }
-        assert!(searched(b"ab\r\ncd\nef").unwrap().contains(&"ab\r\ncd\nef".to_owned()));
-    }
-
-    #[test]
-    fn a_text_is_also_searched_with_the_escapes_of_json() {
-        let expected = [r#"ab"cdé"#, r#"ab\"cd\u00e9"#, r#"ab\"cdé"#];
-        assert_eq!(searched(r#"ab"cdé"#.as_bytes()).unwrap(), expected);
-        assert_eq!(searched(b"simple").unwrap(), ["simple"]);
+    fn a_message_shows_neither_the_text_nor_a_part_of_it() {
+        let text = Text { pattern: Pattern::new("0123456789\"abcdef"), includes_parts: false };
+        let message = r#"a/0123456789"abcdef, "0123456789\"abcdef" and b/3456789"abcde, but 0123"#;
+        assert_eq!(text.hide(message), r#"a/[the text], "[the text]" and b/[the text], but 0123"#);
     }
 
     #[test]
@@ -166,8 +147,8 @@ mod tests {
             (b"12345\n", "fewer than 6 characters"),
             (&b"k".repeat(TEXT_BYTES_MAX + 1)[..], "longer than 16 KiB"),
         ] {
-            assert!(searched(file).unwrap_err().contains(cause), "{cause}");
+            assert!(Text::decode(file).unwrap_err().contains(cause), "{cause}");
         }
-        assert!(searched(&b"k".repeat(TEXT_BYTES_MAX)).is_ok());
+        assert!(Text::decode(&b"k".repeat(TEXT_BYTES_MAX)).is_ok());
     }
 }

@@ -1,26 +1,29 @@
-//! Finds the strings of a JSON text with their paths, and decodes them piece by piece.
+//! Finds the strings of a JSON text, with their paths and the ids beside them.
 //!
-//! No parser of JSON tells where each decoded character is stored. This one checks nothing, since
-//! the server has done that. For a text that is not JSON, its results mean nothing.
+//! No parser of JSON tells where each string is stored. This one checks nothing, and skips what it
+//! does not know. So it also finds the JSON in a line such as `data: {"text":"a"}`.
 
 use std::ops::Range;
 
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
-use super::pattern::Piece;
+use super::escapes::Decoded;
 
-/// Stands for half of a surrogate pair. UTF-8 lacks this byte, so it matches no text.
-const HALF_PAIR: u8 = 0xff;
-/// Begins an index in a path. UTF-8 lacks this byte too, so no name of a member equals an index.
+/// Begins an index in a path. UTF-8 lacks this byte, so no name of a member equals an index.
 const INDEX_MARK: u8 = 0xfe;
+/// The members that tell apart the tokens of texts or tool calls that alternate.
+const ID_NAMES: [&[u8]; 2] = [b"id", b"toolCallId"];
+/// Limits the memory for a line that only opens containers. Deeper strings get other paths.
+const DEPTH_MAX: usize = 10_000;
 
-/// A string of a JSON text.
-pub(super) struct Text {
-    /// The bytes between the quotes.
-    pub(super) content: Range<usize>,
-    /// `None` for the name of a member.
-    pub(super) path: Option<Path>,
-    has_escapes: bool,
+/// What a string is in its JSON text.
+#[derive(Clone, Copy)]
+pub(super) enum Role {
+    /// The name of a member.
+    Name,
+    Value(Path),
+    /// A value once more, at the end of an object with an id. The hash covers its path and that id.
+    BesideId(u64),
 }
 
 /// The hashes of the way from the root to a value.
@@ -37,51 +40,69 @@ pub(super) struct Path {
 pub(super) struct Walker {
     /// The containers around the current one.
     outer: Vec<Container>,
-    name: Vec<u8>,
+    /// The strings that are members of the open objects, each with the hash of its path.
+    members: Vec<(Range<usize>, u64)>,
+    /// The hashes of the ids of the open objects.
+    ids: Vec<u64>,
 }
 
 /// An open array or object, or the root, with its own path.
 #[derive(Clone, Copy)]
 enum Container {
     Root,
-    Array {
-        path: Path,
-        index: u64,
-    },
-    /// `member` is `None` before a name.
-    Object {
-        path: Path,
-        member: Option<Path>,
-    },
+    Array { path: Path, index: u64 },
+    Object(Object),
+}
+
+#[derive(Clone, Copy)]
+struct Object {
+    path: Path,
+    /// The path of the current member, and whether that is an id. It is `None` before a name.
+    member: Option<(Path, bool)>,
+    /// Where its entries begin in the walker's lists.
+    first_member: usize,
+    first_id: usize,
 }
 
 impl Walker {
-    pub(super) fn each_string(&mut self, json: &[u8], mut each: impl FnMut(&Text)) {
+    /// Calls `each` with the bytes between the quotes of each string.
+    pub(super) fn each_string(&mut self, json: &[u8], mut each: impl FnMut(&Range<usize>, Role)) {
         self.outer.clear();
+        self.members.clear();
+        self.ids.clear();
         let (mut container, mut at) = (Container::Root, 0);
         while let Some(byte) = json.get(at) {
             at += 1;
             match byte {
                 b'"' => {
-                    let text = Text::at(json, at, container.path_of_value());
-                    at = text.content.end + 1;
-                    if let Container::Object { path, member: member @ None } = &mut container {
-                        *member = Some(path.member(self.decode_name(json, &text)));
+                    let (content, has_escapes) = string_at(json, at);
+                    at = content.end + 1;
+                    if matches!(container, Container::Root) && json.get(at) == Some(&b':') {
+                        // This is a line of an object that is printed on several lines.
+                        container = self.object(Path::default());
                     }
-                    each(&text);
+                    let role = self.add_string(&mut container, json, &content, has_escapes);
+                    each(&content, role);
                 }
                 b'[' | b'{' => {
-                    let path = container.path_of_value().unwrap_or_default();
-                    self.outer.push(container);
+                    let path = container.path_of_value();
+                    if self.outer.len() < DEPTH_MAX {
+                        self.outer.push(container);
+                    }
                     container = match byte {
                         b'[' => Container::Array { path, index: 0 },
-                        _ => Container::Object { path, member: None },
+                        _ => self.object(path),
                     };
                 }
-                b']' | b'}' => container = self.outer.pop().unwrap_or(Container::Root),
+                b']' | b'}' => {
+                    if let Container::Object(object) = &container {
+                        self.close(object, &mut each);
+                    }
+                    container = self.outer.pop().unwrap_or(Container::Root);
+                }
                 b',' => match &mut container {
                     Container::Array { index, .. } => *index += 1,
-                    Container::Object { member, .. } => *member = None,
+                    Container::Object(object) => object.member = None,
                     Container::Root => {}
                 },
                 _ => {}
@@ -89,23 +110,57 @@ impl Walker {
         }
     }
 
-    fn decode_name<'a>(&'a mut self, json: &'a [u8], name: &Text) -> &'a [u8] {
-        if !name.has_escapes {
-            return &json[name.content.clone()];
+    fn object(&self, path: Path) -> Container {
+        let (first_member, first_id) = (self.members.len(), self.ids.len());
+        Container::Object(Object { path, member: None, first_member, first_id })
+    }
+
+    fn add_string(
+        &mut self,
+        container: &mut Container,
+        json: &[u8],
+        content: &Range<usize>,
+        has_escapes: bool,
+    ) -> Role {
+        let Container::Object(object) = container else {
+            return Role::Value(container.path_of_value());
+        };
+        if let Some((path, is_id)) = object.member {
+            if !is_id {
+                self.members.push((content.clone(), path.without_indexes));
+            }
+            return Role::Value(path);
         }
-        self.name.clear();
-        name.each_piece(0, json, |piece| self.name.extend_from_slice(piece.bytes()));
-        &self.name
+        let stored = &json[content.clone()];
+        let decoded = if has_escapes { Decoded::of(stored) } else { None };
+        let name = decoded.as_ref().map_or(stored, |decoded| &decoded.bytes);
+        let (path, is_id) = (object.path.member(name), ID_NAMES.contains(&name));
+        if is_id {
+            let id = value_after(json, content.end + 1);
+            self.ids.push(xxh3_64_with_seed(id, path.without_indexes));
+        }
+        object.member = Some((path, is_id));
+        Role::Name
+    }
+
+    /// An id can follow the strings that it belongs to, so they wait for the end of their object.
+    fn close(&mut self, object: &Object, each: &mut impl FnMut(&Range<usize>, Role)) {
+        for id in self.ids.iter().skip(object.first_id).take(ID_NAMES.len()) {
+            for (content, path) in self.members.iter().skip(object.first_member) {
+                each(content, Role::BesideId(id ^ path.rotate_left(1)));
+            }
+        }
+        self.members.truncate(object.first_member);
+        self.ids.truncate(object.first_id);
     }
 }
 
 impl Container {
-    /// The path of the next value, or `None` if the name of a member comes next.
-    fn path_of_value(&self) -> Option<Path> {
+    fn path_of_value(&self) -> Path {
         match self {
-            Self::Root => Some(Path::default()),
-            Self::Array { path, index } => Some(path.element(*index)),
-            Self::Object { member, .. } => *member,
+            Self::Root => Path::default(),
+            Self::Array { path, index } => path.element(*index),
+            Self::Object(object) => object.member.map_or(object.path, |(path, _)| path),
         }
     }
 }
@@ -129,56 +184,24 @@ impl Path {
     }
 }
 
-impl Text {
-    /// The string whose content begins at `start`.
-    fn at(json: &[u8], start: usize, path: Option<Path>) -> Self {
-        let (mut end, mut has_escapes) = (start, false);
-        loop {
-            end += memchr::memchr2(b'"', b'\\', &json[end..]).unwrap_or(json.len() - end);
-            if json.get(end) != Some(&b'\\') {
-                return Self { content: start..end, path, has_escapes };
-            }
-            (end, has_escapes) = (json.len().min(end + 2), true);
+/// The content of the string that begins at `start`, and whether it has escapes.
+fn string_at(json: &[u8], start: usize) -> (Range<usize>, bool) {
+    let (mut end, mut has_escapes) = (start, false);
+    loop {
+        end += memchr::memchr2(b'"', b'\\', &json[end..]).unwrap_or(json.len() - end);
+        if json.get(end) != Some(&b'\\') {
+            return (start..end, has_escapes);
         }
-    }
-
-    /// Calls `each` with each escape, and with the bytes between them. `json` begins at `offset`.
-    pub(super) fn each_piece(&self, offset: u64, json: &[u8], mut each: impl FnMut(&Piece<'_>)) {
-        let mut rest = &json[self.content.clone()];
-        let mut offset = offset + self.content.start as u64;
-        while self.has_escapes
-            && let Some(literal_len) = memchr::memchr(b'\\', rest)
-        {
-            each(&Piece::literal(offset, &rest[..literal_len]));
-            let (character, len) = unescape(&rest[literal_len..]);
-            let mut buffer = [HALF_PAIR; 4];
-            let decoded_len = character.map_or(1, |it| it.encode_utf8(&mut buffer).len());
-            let start = offset + literal_len as u64;
-            offset = start + len as u64;
-            each(&Piece::new(start..offset, &buffer[..decoded_len]));
-            rest = rest.get(literal_len + len..).unwrap_or_default();
-        }
-        each(&Piece::literal(offset, rest));
+        (end, has_escapes) = (json.len().min(end + 2), true);
     }
 }
 
-/// The character of the escape at the beginning of `text`, and the length of that escape.
-fn unescape(text: &[u8]) -> (Option<char>, usize) {
-    let unit_at = |at: usize| {
-        let digits = text.get(at..at + 6)?.strip_prefix(b"\\u")?;
-        u16::from_str_radix(str::from_utf8(digits).ok()?, 16).ok()
-    };
-    if let Some(decoded) = char::decode_utf16([0, 6].into_iter().map_while(unit_at)).next() {
-        let character = decoded.ok();
-        return (character, 6 * character.map_or(1, char::len_utf16));
+/// The string or the number that follows the name of a member, which ends before `at`.
+fn value_after(json: &[u8], at: usize) -> &[u8] {
+    let rest = json.get(at..).unwrap_or_default().trim_ascii_start();
+    let value = rest.strip_prefix(b":").unwrap_or(rest).trim_ascii_start();
+    if value.starts_with(b"\"") {
+        return &value[string_at(value, 1).0];
     }
-    let character = text.get(1).map(|letter| match letter {
-        b'b' => '\u{8}',
-        b'f' => '\u{c}',
-        b'n' => '\n',
-        b'r' => '\r',
-        b't' => '\t',
-        other => char::from(*other),
-    });
-    (character, 2)
+    &value[..value.iter().take_while(|byte| byte.is_ascii_digit() || **byte == b'-').count()]
 }

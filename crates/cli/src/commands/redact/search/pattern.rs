@@ -1,182 +1,152 @@
-//! Finds a text in pieces that follow each other, and maps each match back to the stored bytes.
+//! Finds a text, and the parts of it, in one buffer.
 //!
-//! `memmem` searches inside a piece. At the ends of a piece, and after a match, the algorithm of
-//! Knuth, Morris and Pratt continues byte by byte.
+//! A *window* is any [`PART_BYTES_MIN`] bytes in a row of the text. A *part* is a run of windows
+//! that overlap in the buffer. Most bytes are in no window, so the search looks only at a sample
+//! every few bytes. The samples are so close that each window contains one.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, HashMap};
 use std::ops::Range;
 
 use memchr::memmem::Finder;
 
-use super::matches::Matches;
+/// Shorter parts of a text occur by chance.
+pub(super) const PART_BYTES_MIN: usize = 12;
+
+const SAMPLE_BYTES: usize = size_of::<u64>();
+const SAMPLE_STEP: usize = PART_BYTES_MIN - SAMPLE_BYTES + 1;
+/// An odd number with irregular bits. The upper bits of a product with it are a hash.
+const HASH_FACTOR: u64 = 0x9e37_79b9_7f4a_7c15;
+
+/// The numbers of the windows that a search has found.
+pub(super) type Windows = BTreeSet<usize>;
 
 /// A text that is not empty, prepared for searches.
 pub(crate) struct Pattern {
-    text: String,
-    finder: Finder<'static>,
-    /// For each length of a prefix, the length of the longest shorter prefix that it ends with.
-    fallbacks: Vec<usize>,
-}
-
-/// Decoded bytes, and where they are stored.
-pub(super) struct Piece<'a> {
-    bytes: &'a [u8],
-    source: Source,
-}
-
-/// The stored form of `len` decoded bytes: those bytes, or an escape, which is longer.
-struct Source {
-    stored: Range<u64>,
-    len: usize,
-}
-
-/// The end of the pieces so far, as far as it equals the beginning of the text.
-#[derive(Default)]
-pub(super) struct Beginning {
-    len: usize,
-    sources: VecDeque<Source>,
+    spellings: Vec<Finder<'static>>,
+    windows: HashMap<Vec<u8>, usize>,
+    /// Has one bit set for each sample that the text contains. Its length is a power of two.
+    samples: Vec<u64>,
 }
 
 impl Pattern {
+    /// An editor may have changed the line breaks of `text`, so they match both LF and CRLF.
     pub(crate) fn new(text: &str) -> Self {
-        let finder = Finder::new(text).into_owned();
-        let mut pattern = Self { text: text.to_owned(), finder, fallbacks: vec![0, 0] };
-        let mut matched = 0;
-        for byte in text.bytes().skip(1) {
-            matched = pattern.step(matched, byte);
-            pattern.fallbacks.push(matched);
+        let with_lf = text.replace("\r\n", "\n");
+        let spellings = BTreeSet::from([with_lf.replace('\n', "\r\n"), with_lf, text.to_owned()]);
+        let mut pattern = Self {
+            spellings: spellings.iter().map(|it| Finder::new(it).into_owned()).collect(),
+            windows: HashMap::new(),
+            samples: vec![0; (4 * text.len()).next_power_of_two()],
+        };
+        for spelling in spellings.iter().map(String::as_bytes) {
+            // One repeated byte tells nothing: it is an indentation, or what a redaction has left.
+            let is_varied = |window: &&[u8]| window.iter().any(|byte| *byte != window[0]);
+            for window in spelling.windows(PART_BYTES_MIN).filter(is_varied) {
+                let number = pattern.windows.len();
+                pattern.windows.entry(window.to_vec()).or_insert(number);
+            }
+            for sample in spelling.windows(SAMPLE_BYTES).filter_map(<[u8]>::first_chunk) {
+                let (word, bit) = pattern.place_of(*sample);
+                pattern.samples[word] |= bit;
+            }
         }
         pattern
     }
 
-    pub(crate) fn text(&self) -> &str {
-        &self.text
+    pub(super) fn spellings(&self) -> &[Finder<'static>] {
+        &self.spellings
     }
 
-    /// The matches in `bytes` that do not overlap an earlier one.
-    pub(super) fn find_all(&self, bytes: &[u8]) -> impl Iterator<Item = Range<usize>> {
-        let mut end = 0;
-        std::iter::from_fn(move || {
-            let start = end + self.finder.find(&bytes[end..])?;
-            end = start + self.text.len();
-            Some(start..end)
+    pub(crate) fn contains(&self, byte: u8) -> bool {
+        self.texts().any(|text| text.contains(&byte))
+    }
+
+    /// The length of the shortest match or part.
+    pub(super) fn shortest_match(&self) -> usize {
+        self.texts().map(<[u8]>::len).fold(PART_BYTES_MIN, usize::min)
+    }
+
+    pub(super) fn longest_match(&self) -> usize {
+        self.texts().map(<[u8]>::len).fold(0, usize::max)
+    }
+
+    /// The matches of the whole text, also those that overlap.
+    pub(super) fn find_whole(&self, bytes: &[u8]) -> impl Iterator<Item = Range<usize>> {
+        self.spellings.iter().flat_map(move |finder| {
+            let mut from = 0;
+            std::iter::from_fn(move || {
+                let start = from + finder.find(&bytes[from..])?;
+                from = start + 1;
+                Some(start..start + finder.needle().len())
+            })
         })
     }
 
-    /// Adds the matches that end in `piece`, which follows the pieces that have led to `beginning`.
-    pub(super) fn advance(&self, beginning: &mut Beginning, piece: &Piece<'_>, all: &mut Matches) {
-        let (bytes, len) = (piece.bytes, self.text.len());
-        let (mut matched, mut at) = (beginning.len, 0);
-        while at < bytes.len() {
-            if matched == 0 {
-                (matched, at) = self.skip(bytes, at);
-            } else {
-                (matched, at) = (self.step(matched, bytes[at]), at + 1);
-            }
-            if matched == len {
-                beginning.add_end(len.saturating_sub(at), all);
-                all.add(piece.source.part(at.saturating_sub(len)..at));
-                matched = self.fallbacks[len];
-            }
-        }
-        beginning.continue_with(&piece.source, matched);
+    /// The first position from which the rest of `bytes` is the beginning of the text.
+    pub(super) fn beginning(&self, bytes: &[u8]) -> Option<usize> {
+        let beginning_of = |text: &[u8]| {
+            let earliest = bytes.len().saturating_sub(text.len() - 1);
+            let starts = memchr::memchr_iter(text[0], &bytes[earliest..]);
+            starts.map(|at| earliest + at).find(|start| text.starts_with(&bytes[*start..]))
+        };
+        self.texts().filter_map(beginning_of).min()
     }
 
-    /// Skips to the end of the next whole match, or else past the first byte of a match that the
-    /// next piece may complete. Returns the matched length and the new position.
-    fn skip(&self, bytes: &[u8], mut at: usize) -> (usize, usize) {
-        let text = self.text.as_bytes();
-        if bytes.len() - at >= text.len() {
-            if let Some(start) = self.finder.find(&bytes[at..]) {
-                return (text.len(), at + start + text.len());
-            }
-            at = bytes.len() - text.len() + 1;
-        }
-        let start = bytes[at..].iter().position(|byte| *byte == text[0]);
-        start.map_or((0, bytes.len()), |start| (1, at + start + 1))
-    }
-
-    /// The matched length after `byte`.
-    fn step(&self, mut matched: usize, byte: u8) -> usize {
-        let text = self.text.as_bytes();
-        while matched > 0 && text[matched] != byte {
-            matched = self.fallbacks[matched];
-        }
-        matched + usize::from(text[matched] == byte)
-    }
-}
-
-impl<'a> Piece<'a> {
-    /// Bytes that are stored as they are.
-    pub(super) fn literal(offset: u64, bytes: &'a [u8]) -> Self {
-        Self::new(offset..offset + bytes.len() as u64, bytes)
-    }
-
-    pub(super) fn new(stored: Range<u64>, bytes: &'a [u8]) -> Self {
-        Self { bytes, source: Source { stored, len: bytes.len() } }
-    }
-
-    pub(super) fn bytes(&self) -> &[u8] {
-        self.bytes
-    }
-}
-
-impl Source {
-    /// Where some of the decoded bytes are stored. An escape is one character, and a match has
-    /// whole characters, so it has all of an escape.
-    fn part(&self, decoded: Range<usize>) -> Range<u64> {
-        let Range { start, end } = self.stored;
-        if end - start == self.len as u64 {
-            start + decoded.start as u64..start + decoded.end as u64
-        } else {
-            start..end
-        }
-    }
-
-    /// The last `len` decoded bytes, or all of them.
-    fn end(&self, len: usize) -> Self {
-        let len = len.min(self.len);
-        Self { stored: self.part(self.len - len..self.len), len }
-    }
-}
-
-impl Beginning {
-    /// The number of pieces that it has bytes of. It is 0 if no match has begun.
-    pub(super) fn piece_count(&self) -> usize {
-        self.sources.len()
-    }
-
-    /// The offset after its last byte.
-    pub(super) fn end_offset(&self) -> u64 {
-        self.sources.back().map_or(0, |source| source.stored.end)
-    }
-
-    /// Adds the ranges of its last `len` bytes to `matches`.
-    fn add_end(&self, mut len: usize, matches: &mut Matches) {
-        let mut sources = self.sources.iter().rev();
-        while let Some(source) = sources.next().filter(|_| len > 0) {
-            let end = source.end(len);
-            len -= end.len;
-            matches.add(end.stored);
-        }
-    }
-
-    /// Appends `source`, and keeps the last `len` bytes.
-    fn continue_with(&mut self, source: &Source, len: usize) {
-        if len == 0 {
-            self.sources.clear();
-        } else if source.len > 0 {
-            let end = source.end(len);
-            let mut excess = self.len + end.len - len;
-            while let Some(first) = self.sources.pop_front() {
-                if first.len > excess {
-                    self.sources.push_front(first.end(first.len - excess));
-                    break;
+    /// The parts in `bytes`, as whole characters. Their windows are added to `found`.
+    pub(super) fn find_parts(&self, bytes: &[u8], found: &mut Windows) -> Vec<Range<usize>> {
+        let (mut parts, mut at) = (Vec::<Range<usize>>::new(), 0);
+        while let Some(sample) = bytes.get(at..).and_then(<[u8]>::first_chunk) {
+            let (word, bit) = self.place_of(*sample);
+            if self.samples[word] & bit != 0 {
+                for start in at.saturating_sub(SAMPLE_STEP - 1)..=at {
+                    let end = start + PART_BYTES_MIN;
+                    let number = bytes.get(start..end).and_then(|window| self.windows.get(window));
+                    let Some(number) = number else { continue };
+                    found.insert(*number);
+                    match parts.last_mut() {
+                        Some(last) if start < last.end => last.end = end,
+                        _ => parts.push(start..end),
+                    }
                 }
-                excess -= first.len;
             }
-            self.sources.push_back(end);
+            at += SAMPLE_STEP;
         }
-        self.len = len;
+        for part in &mut parts {
+            let is_continuation = |byte: &&u8| byte.leading_ones() == 1;
+            part.start += bytes[part.clone()].iter().take_while(is_continuation).count();
+            if let Err(error) = str::from_utf8(&bytes[part.clone()]) {
+                part.end = part.start + error.valid_up_to();
+            }
+        }
+        parts
+    }
+
+    /// How much of the text the windows in `found` cover together, in percent, rounded down.
+    pub(super) fn percent_covered(&self, found: &Windows) -> usize {
+        if found.is_empty() {
+            return 0;
+        }
+        let percent_of = |text: &[u8]| {
+            let (mut covered, mut covered_end) = (0, 0);
+            for (start, window) in text.windows(PART_BYTES_MIN).enumerate() {
+                if self.windows.get(window).is_some_and(|number| found.contains(number)) {
+                    covered += start + PART_BYTES_MIN - start.max(covered_end);
+                    covered_end = start + PART_BYTES_MIN;
+                }
+            }
+            100 * covered / text.len()
+        };
+        self.texts().map(percent_of).fold(0, usize::max)
+    }
+
+    fn texts(&self) -> impl Iterator<Item = &[u8]> {
+        self.spellings.iter().map(Finder::needle)
+    }
+
+    /// The word and the bit of `sample` in `samples`.
+    fn place_of(&self, sample: [u8; SAMPLE_BYTES]) -> (usize, u64) {
+        let hash = u64::from_le_bytes(sample).wrapping_mul(HASH_FACTOR);
+        let word = usize::try_from(hash >> 40).unwrap_or(0) & (self.samples.len() - 1);
+        (word, 1 << (hash >> 58))
     }
 }

@@ -1,17 +1,21 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
-use std::ops::Range;
 
 use proptest::collection::vec;
 use proptest::prelude::*;
 use proptest::sample::select;
 use proptest::test_runner::RngSeed;
 
-use super::beginnings::PIECES_MAX;
+use super::joins::PATHS_MAX;
 use super::*;
 
 /// Stands for half of a surrogate pair. No searched text has it.
 const HALF: char = '\u{fffd}';
+
+const KEY: &str = "sk-live-api03-Qm7Zt2Lx9Rw4Vb8Np3HcY6sKd1Ue";
+
+/// A character with the offsets of the bytes that it is stored in.
+type Stored = (char, Vec<usize>);
 
 /// A character of a string, and whether it is written as `\u` escapes.
 type Written = (char, bool);
@@ -28,7 +32,7 @@ enum Json {
 #[derive(Default)]
 struct NaiveSearch {
     stored: String,
-    joined: BTreeMap<String, Vec<(char, Range<usize>)>>,
+    joined: BTreeMap<String, Vec<Stored>>,
 }
 
 impl NaiveSearch {
@@ -74,18 +78,39 @@ impl NaiveSearch {
                 let quoted = serde_json::to_string(&character).unwrap();
                 self.stored.push_str(&quoted[1..quoted.len() - 1]);
             }
-            characters.push((character, start..self.stored.len()));
+            characters.push((character, (start..self.stored.len()).collect()));
         }
         self.stored.push('"');
         for path in paths {
             self.joined.entry(path.to_owned()).or_default().extend(characters.clone());
         }
     }
+}
 
-    fn matched_offsets(&self, text: &[char]) -> BTreeSet<usize> {
-        let windows = self.joined.values().flat_map(|joined| joined.windows(text.len()));
-        let matches = windows.filter(|window| window.iter().map(|it| &it.0).eq(text));
-        matches.flatten().flat_map(|(_, stored)| stored.clone()).collect()
+/// The offsets of all matches in `joined`, at each level of its escapes.
+fn matched_offsets(mut joined: Vec<Stored>, text: &[char]) -> BTreeSet<usize> {
+    let with_crlf: Vec<char> = String::from_iter(text).replace('\n', "\r\n").chars().collect();
+    let mut offsets = BTreeSet::new();
+    loop {
+        for text in [text, &with_crlf] {
+            let matches =
+                joined.windows(text.len()).filter(|it| it.iter().map(|it| &it.0).eq(text));
+            offsets.extend(matches.flatten().flat_map(|(_, stored)| stored.clone()));
+        }
+        let len = joined.len();
+        let (mut rest, mut decoded) = (joined.into_iter().peekable(), Vec::new());
+        while let Some((character, stored)) = rest.next() {
+            let escaped = rest.peek().filter(|_| character == '\\');
+            match escaped.and_then(|it| serde_json::from_str(&format!("\"\\{}\"", it.0)).ok()) {
+                Some(meant) => decoded.push((meant, [stored, rest.next().unwrap().1].concat())),
+                None if character == '\\' && rest.peek().is_none() => {}
+                None => decoded.push((character, stored)),
+            }
+        }
+        if decoded.len() == len {
+            return offsets;
+        }
+        joined = decoded;
     }
 }
 
@@ -99,8 +124,8 @@ fn character() -> impl Strategy<Value = char> + Clone {
 
 fn message() -> impl Strategy<Value = Json> {
     let written = (prop_oneof![30 => character(), 1 => Just(HALF)], prop::bool::weighted(0.2));
-    let name =
-        prop_oneof![4 => vec((Just('a'), any::<bool>()), 1), 1 => vec(written.clone(), 0..4)];
+    let any_name = vec((character(), any::<bool>()), 0..4);
+    let name = prop_oneof![4 => vec((Just('a'), any::<bool>()), 1), 1 => any_name];
     let leaf = prop_oneof![1 => Just(Json::Number), 8 => vec(written, 0..7).prop_map(Json::String)];
     leaf.prop_recursive(3, 12, 3, move |inner| {
         prop_oneof![
@@ -110,25 +135,48 @@ fn message() -> impl Strategy<Value = Json> {
     })
 }
 
-fn search(text: &str, is_json: bool, messages: &[impl AsRef<[u8]>]) -> Matches {
-    let patterns = [Pattern::new(text)];
-    let (mut search, mut offset) = (Search::new(&patterns, is_json), 0);
+fn search(text: &str, mode: Mode, messages: &[impl AsRef<[u8]>]) -> Matches {
+    let pattern = Pattern::new(text);
+    let (mut search, mut offset) = (Search::new(&pattern, mode), 0);
     for message in messages {
         search.add(offset, message.as_ref());
-        offset += message.as_ref().len() as u64 + u64::from(is_json);
+        offset += message.as_ref().len() as u64 + u64::from(mode == Mode::Json);
     }
     search.finish()
 }
 
-fn offsets(matches: &Matches) -> BTreeSet<usize> {
-    assert!(matches.ranges().is_sorted_by(|before, after| before.end <= after.start));
-    matches.ranges().iter().cloned().flatten().map(|it| usize::try_from(it).unwrap()).collect()
+fn offsets(matches: &Matches, with_parts: bool) -> BTreeSet<usize> {
+    let ranges = matches.ranges(with_parts);
+    assert!(ranges.is_sorted_by(|before, after| before.end <= after.start));
+    ranges.iter().cloned().flatten().map(|it| usize::try_from(it).unwrap()).collect()
+}
+
+/// The stream with `x` in place of the text and its parts. JSON messages have commas between them.
+fn overwritten(text: &str, mode: Mode, messages: &[&str]) -> String {
+    let mut stored = messages.join(if mode == Mode::Json { "," } else { "" }).into_bytes();
+    for offset in offsets(&search(text, mode, messages), true) {
+        stored[offset] = b'x';
+    }
+    String::from_utf8(stored).unwrap()
+}
+
+/// How much of `text` a stream with these strings has, in percent.
+fn percent(text: &str, strings: &[&str]) -> usize {
+    let messages: Vec<_> = strings.iter().map(|it| serde_json::to_string(it).unwrap()).collect();
+    Matches::percent_covered(&Pattern::new(text), &[&search(text, Mode::Json, &messages)])
+}
+
+fn divide<'a>(content: &'a str, lens: &[usize]) -> Vec<&'a [u8]> {
+    let mut rest = content.as_bytes();
+    let mut messages: Vec<_> = lens.iter().filter_map(|len| rest.split_off(..*len)).collect();
+    messages.push(rest);
+    messages
 }
 
 proptest! {
     #![proptest_config(ProptestConfig {
         rng_seed: RngSeed::Fixed(1),
-        cases: 1500,
+        cases: 600,
         failure_persistence: None,
         ..Default::default()
     })]
@@ -145,36 +193,54 @@ proptest! {
             messages.push(naive.stored[start..].to_owned());
             naive.stored.push(',');
         }
-        let matches = search(&text.iter().collect::<String>(), true, &messages);
-        prop_assert_eq!(offsets(&matches), naive.matched_offsets(&text));
+        let matches = search(&String::from_iter(&text), Mode::Json, &messages);
+        let expected = naive.joined.into_values().flat_map(|it| matched_offsets(it, &text));
+        prop_assert_eq!(offsets(&matches, false), expected.collect::<BTreeSet<_>>());
     }
 
     #[test]
     fn bytes_have_the_matches_of_the_joined_messages(
         text in vec(character(), 1..7),
-        content in vec(character(), 0..200),
+        content in vec(character().prop_filter("no JSON", |it| *it != '"'), 0..600),
         lens in vec(prop_oneof![1..4_usize, 1..80_usize], 0..60),
     ) {
-        let [text, content] = [text, content].map(|it| it.iter().collect::<String>());
-        let mut rest = content.as_bytes();
-        let mut messages: Vec<_> = lens.iter().filter_map(|len| rest.split_off(..*len)).collect();
-        messages.push(rest);
-        let matches = search(&text, false, &messages);
+        let content = String::from_iter(content);
+        let messages = divide(&content, &lens);
+        let matches = search(&String::from_iter(&text), Mode::Text, &messages);
 
-        let starts = content.char_indices().filter(|(at, _)| content[*at..].starts_with(&text));
-        let expected: BTreeSet<_> = starts.flat_map(|(at, _)| at..at + text.len()).collect();
-        prop_assert_eq!(offsets(&matches), expected);
+        let characters = content.char_indices();
+        let stored = characters.map(|(at, it)| (it, (at..at + it.len_utf8()).collect()));
+        prop_assert_eq!(offsets(&matches, false), matched_offsets(stored.collect(), &text));
         let mut end = 0;
         for message in messages {
             end += message.len() as u64;
-            prop_assert!(!matches.ranges().iter().any(|it| it.start < end && end < it.end));
+            prop_assert!(!matches.ranges(false).iter().any(|it| it.start < end && end < it.end));
         }
     }
 
     #[test]
-    fn a_text_that_is_not_json_causes_no_panic(message in r#"["\\u{}\[\],:d83é]{0,30}"#) {
-        let matches = search("d8", true, &[&message]);
-        prop_assert!(offsets(&matches).iter().all(|offset| *offset < message.len()));
+    fn the_parts_are_all_windows_of_the_text(
+        text in "[ab]{12,60}",
+        content in "[ab]{0,900}",
+        lens in vec(1..30_usize, 0..60),
+    ) {
+        let matches = search(&text, Mode::Text, &divide(&content, &lens));
+        let is_part = |it: &str| text.contains(it) && it.contains('a') && it.contains('b');
+        let starts = (12..=content.len()).filter(|end| is_part(&content[end - 12..*end]));
+        let mut expected: BTreeSet<_> = starts.flat_map(|end| end - 12..end).collect();
+        expected.extend(offsets(&matches, false));
+        prop_assert_eq!(offsets(&matches, true), expected);
+    }
+
+    #[test]
+    fn a_text_that_is_not_json_causes_no_panic(
+        message in r#"(["\\u{}\[\],:d83é\n]|"id"|data:){0,40}"#,
+        lens in vec(1..9_usize, 0..9),
+    ) {
+        let in_pieces = search("d8", Mode::Binary, &divide(&message, &lens));
+        for matches in [search("d8", Mode::Json, &[&message]), in_pieces] {
+            prop_assert!(offsets(&matches, true).iter().all(|offset| *offset < message.len()));
+        }
     }
 }
 
@@ -188,43 +254,125 @@ fn a_match_outside_of_one_string_has_an_offset_and_no_range() {
         ("4111", r#""\u4111""#, None),
         ("nab", r#""\nab""#, None),
     ] {
-        let matches = search(text, true, &["0", message]);
-        assert_eq!((matches.outside(), matches.ranges().len()), (outside, 0), "{message}");
+        let matches = search(text, Mode::Json, &["0", message]);
+        assert_eq!((matches.outside(), matches.ranges(true).len()), (outside, 0), "{message}");
+    }
+}
+
+#[test]
+fn line_breaks_match_both_lf_and_crlf() {
+    for text in ["abc\nde", "abc\r\nde"] {
+        assert_eq!(overwritten(text, Mode::Text, &["abc\nde abc\r\nde"]), "xxxxxx xxxxxxx");
+    }
+}
+
+#[test]
+fn an_escape_of_any_level_can_be_divided_between_messages() {
+    let tokens = [r#""{\"a\":\"p\\\\u00""#, r#""2B\\""#, r#""/\ud83d""#, r#""\ude42\"}""#];
+    let expected = r#""{\"a\":\"xxxxxxxx","xxxx","xxxxxxx","xxxxxx\"}""#;
+    assert_eq!(overwritten("p+/🙂", Mode::Json, &tokens), expected);
+}
+
+#[test]
+fn tokens_that_alternate_are_joined_by_their_id() {
+    for (name, one, other) in
+        [("id", "1", "2"), ("id", "\"a\"", "\"b\""), ("toolCallId", "\"a\"", "\"b\"")]
+    {
+        let call = |id, token| format!(r#"{{"c":{{"delta":"{token}","{name}":{id}}}}}"#);
+        let calls = |first, second| [call(one, first), call(other, "-"), call(one, second)];
+        let tokens = calls("hunt", "er2");
+        let after = overwritten("hunter2", Mode::Json, &tokens.each_ref().map(String::as_str));
+        assert_eq!(after, calls("xxxx", "xxx").join(","));
+    }
+}
+
+#[test]
+fn tokens_are_joined_in_the_lines_of_other_streams() {
+    for pattern in [
+        "{\"t\":\"<>\"}\n",
+        "{\"t\":\"<>\"}",
+        "event: delta\r\ndata: {\"choices\":[{\"delta\":{\"content\":\"<>\"}}]}\r\n\r\n",
+        "data: <>\n\n",
+        "0:\"<>\"\n",
+        "{\n  \"role\": \"model\",\n  \"text\": \"<>\"\n}\n",
+    ] {
+        let lines = |tokens: [&str; 2]| tokens.map(|token| pattern.replace("<>", token));
+        let [first, second] = lines(["hunt", "er2"]);
+        for at in 0..first.len() {
+            let after =
+                overwritten("hunter2", Mode::Binary, &[&first[..at], &first[at..], &second]);
+            assert_eq!(after, lines(["xxxx", "xxx"]).concat());
+        }
+    }
+}
+
+#[test]
+fn a_match_in_a_long_message_has_one_range() {
+    let content = format!("{KEY} ").repeat(100);
+    let matches = search(KEY, Mode::Text, &[content]);
+    assert_eq!((matches.ranges(true).len(), matches.parts().len()), (100, 0));
+}
+
+#[test]
+fn a_part_has_whole_characters_and_escapes() {
+    assert_eq!(overwritten("ä-0123456789-ö", Mode::Text, &["Ť-0123456789-ü"]), "Ťxxxxxxxxxxxxü");
+    assert_eq!(overwritten("n0123456789ab-", Mode::Text, &[r"a\n0123456789ab"]), "axxxxxxxxxxxxxx");
+}
+
+#[test]
+fn a_part_is_listed_once_with_its_whole_length_and_a_whole_copy_is_none() {
+    let part = KEY[..30].chars().map(|it| format!(r#"{{"id":"0","t":"{it}"}}"#));
+    let messages: Vec<_> = part.chain([format!(r#"["{KEY}"]"#)]).collect();
+    assert_eq!(search(KEY, Mode::Json, &messages).parts().collect::<Vec<_>>(), [(15, 30)]);
+}
+
+#[test]
+fn what_keys_have_in_common_covers_less_than_half_and_a_changed_copy_more() {
+    assert_eq!(percent(KEY, &["Keys begin with sk-live-api03-, or with sk-live-api03-Z"]), 33);
+    assert_eq!(percent(KEY, &[&KEY[..15], "…", &KEY[30..]]), 64);
+    assert_eq!(percent("sk-live-4f9a27c1", &["sk-live", "-4f9a2"]), 81);
+    let indented = "key: |\n                AbCdEf0123456789";
+    assert_eq!(percent(indented, &[&" ".repeat(40)]), 0);
+}
+
+#[test]
+fn content_is_binary_if_the_joined_messages_are_no_plain_text() {
+    for (messages, is_binary) in [
+        (&[&b"gr\xc3"[..], b"\xbcn \xf0\x9f", b"\x99", b"\x82\t\x1b[0m\r\n"][..], false),
+        (&[b"gr\xc3", b"n"], true),
+        (&[b"\xbc"], true),
+        (&[b"a", b"\x01"], true),
+    ] {
+        assert_eq!(search(KEY, Mode::Binary, messages).is_binary, is_binary, "{messages:?}");
+        assert!(!search(KEY, Mode::Text, messages).is_binary);
     }
 }
 
 #[test]
 fn ranges_beyond_the_limit_are_reported_and_not_kept() {
-    let at_limit = search("ab", true, &vec![r#"["abab"]"#; RANGES_MAX]);
-    assert_eq!((at_limit.ranges().len(), at_limit.has_too_many()), (RANGES_MAX, false));
+    let at_limit = search("ab", Mode::Json, &vec![r#"["abab"]"#; RANGES_MAX]);
+    assert_eq!((at_limit.ranges(false).len(), at_limit.has_too_many(false)), (RANGES_MAX, false));
     for count in [RANGES_MAX + 1, 5 * RANGES_MAX] {
-        let beyond = search("ab", true, &vec![r#""ab""#; count]);
-        assert!(beyond.has_too_many() && beyond.ranges().is_empty() && !beyond.is_empty());
+        let beyond = search("ab", Mode::Json, &vec![r#""ab""#; count]);
+        assert!(beyond.has_too_many(false) && beyond.ranges(false).is_empty() && beyond.has_text());
     }
+    let mut messages = vec![r#""sk-live-api03-.""#.to_owned(); RANGES_MAX];
+    messages.push(format!("\"{KEY}\""));
+    let with_parts = search(KEY, Mode::Json, &messages);
+    assert!(with_parts.has_too_many(true) && !with_parts.has_too_many(false));
+    assert_eq!(with_parts.ranges(true).len(), 1);
 }
 
 #[test]
-fn many_paths_displace_only_the_oldest_beginnings() {
-    let patterns = [Pattern::new("secret")];
-    let (mut search, mut offset) = (Search::new(&patterns, true), 0);
-    let mut add = |search: &mut Search<'_>, name: &str, token: &str| {
-        let message = format!(r#"{{"{name}":"{token}"}}"#);
-        search.add(offset, message.as_bytes());
-        offset += message.len() as u64 + 1;
+fn only_many_paths_with_the_beginning_of_the_text_make_a_search_incomplete() {
+    let around = |message: fn(usize) -> String| {
+        let mut messages = vec![r#"{"old":"sec"}"#.to_owned()];
+        messages.extend((0..PATHS_MAX).map(message));
+        messages.push(r#"{"old":"ret"}"#.to_owned());
+        let matches = search("secret", Mode::Json, &messages);
+        (matches.ranges(false).len(), matches.has_dropped_beginning)
     };
-    add(&mut search, "old", "sec");
-    for id in 0..2 * PIECES_MAX {
-        add(&mut search, &format!("plain-{id}"), "nothing begun");
-    }
-    assert!(!search.has_forgotten());
-    for id in 0..2 * PIECES_MAX {
-        add(&mut search, &format!("begun-{id}"), "yes");
-        if id == 2 * PIECES_MAX - PIECES_MAX / 2 {
-            add(&mut search, "recent", "sec");
-        }
-    }
-    add(&mut search, "old", "ret");
-    add(&mut search, "recent", "ret");
-    assert!(search.has_forgotten());
-    assert_eq!(search.finish().ranges().len(), 2);
+    assert_eq!(around(|id| format!(r#"{{"{id}":"nothing begun"}}"#)), (2, false));
+    assert_eq!(around(|id| format!(r#"{{"id":{id},"answer":"yes"}}"#)), (2, false));
+    assert_eq!(around(|id| format!(r#"{{"{id}":"yes"}}"#)), (0, true));
 }
