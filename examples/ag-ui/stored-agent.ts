@@ -12,6 +12,7 @@ import {
 } from "@ag-ui/client"
 import { type Bucket, type Run, RunStore } from "headwater-client"
 import { finalize, from, type Observable } from "rxjs"
+import { Attempts, discardUnfinished } from "./attempts.js"
 
 type Stop = (runId: string) => Promise<unknown>
 type Replay = { runId?: string; stateBefore?: unknown; texts: Set<string> }
@@ -33,6 +34,7 @@ export class StoredAgent extends AbstractAgent {
       onReasoningMessageStartEvent: rewindText,
       onToolCallResultEvent: rewindResult,
       onMessagesSnapshotEvent: insertMissed,
+      onCustomEvent: discardUnfinished,
     })
   }
 
@@ -65,17 +67,14 @@ export class StoredAgent extends AbstractAgent {
 /** AG-UI needs a last event, which a run lacks after a stop or a crash. */
 async function* eventsOf(run: Run<BaseEvent>, signal: AbortSignal): AsyncGenerator<BaseEvent> {
   let reason = "stopped"
-  let hasEnded = false
+  const attempts = new Attempts()
   for await (const item of run.follow({ signal, waitForCreation: true })) {
-    if (item.type === "end") {
-      reason = item.reason === "complete" ? "interrupted" : item.reason
-    } else {
-      hasEnded = [EventType.RUN_FINISHED, EventType.RUN_ERROR].includes(item.event.type)
-      yield item.event
-    }
+    if (item.type === "event") yield* attempts.add(item.event)
+    else if (item.type === "resumed") yield* attempts.resume()
+    else reason = item.reason === "complete" ? "interrupted" : item.reason
   }
-  if (hasEnded) return
-  yield { type: EventType.RUN_ERROR, code: reason, message: `The run ended: ${reason}` }
+  const message = `The run ended: ${reason}`
+  yield attempts.ending ?? { type: EventType.RUN_ERROR, code: reason, message }
 }
 
 /** A replay sends each text again, even one that the agent already has. */

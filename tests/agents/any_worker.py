@@ -1,9 +1,14 @@
-"""Runs the guide's Python recipe for any framework, with an agent that yields a model."""
+"""usage: any_worker.py ask THREAD | serve
+
+Runs the guide's Python recipes for any framework in the bucket `plain`.
+"""
 
 import asyncio
 import os
+import sys
+from contextlib import suppress
 
-from any_framework import ask
+from any_framework import ask, serve
 from headwater_client import AsyncHeadwater
 from pydantic import BaseModel
 
@@ -12,14 +17,19 @@ class Delta(BaseModel):
     text: str
 
 
-class Agent:
-    async def stream(self, question):
-        yield Delta(text=question)
+async def events(_thread_id, _run_id, question):
+    yield Delta(text=f"Python: {question}")
+    if question == "silent":
+        await asyncio.Event().wait()
 
 
-async def main():
+async def main(command, thread_id=""):
     async with AsyncHeadwater(os.environ["STREAM_URL"], os.environ["STREAM_KEY"]) as client:
-        await ask(client.bucket("demo"), "any", Agent(), "hello")
+        if command == "ask":
+            await ask(client.bucket("plain"), thread_id, {"id": "1", "text": "silent"})
+        else:
+            await serve(client.bucket("plain"), events)
 
 
-asyncio.run(main())
+with suppress(asyncio.CancelledError):
+    asyncio.run(main(*sys.argv[1:]))

@@ -8,7 +8,7 @@ const PAGE = "docs/guides/agent-runs.md"
 const text = readFileSync(new URL(`../../${PAGE}`, import.meta.url), "utf8")
 const blockWith = (words) => text.split(/^```.*\n/m).find((block) => block.includes(words))
 
-export const [{ ask }, { threadsOf, runsOf }, langGraph] = await importRecipes(PAGE)
+export const [{ ask, serve }, langGraph, { threadsOf, runsOf }] = await importRecipes(PAGE)
 export const { StoredAgent } = await importExample("ag-ui/stored-agent.ts")
 export const { openThread, watchThread } = await importExample("ag-ui/thread.ts")
 export const PYTHON_FILES = {

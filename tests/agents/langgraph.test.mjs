@@ -3,27 +3,15 @@
 
 import assert from "node:assert/strict"
 import { once } from "node:events"
-import { text } from "node:stream/consumers"
 import { test } from "node:test"
+import { openInChromium } from "../editing/ag-ui-page.mjs"
 import { until } from "../support/server.mjs"
 import { openThread, watchThread } from "./guide.mjs"
-import { bucket, finishTool, hasFile, python, runs, server } from "./support.mjs"
+import { bucket, finishTool, hasFile, runs, server, startBackend, steps } from "./support.mjs"
 
 const GUARD = { timeout: 120_000 }
 
-async function startWorker() {
-  const child = python("uvicorn", "backend:app", "--port", "0", "--no-access-log")
-  let log = ""
-  child.stderr.on("data", (chunk) => {
-    log += chunk
-  })
-  const url = () => /running on (\S+) /.exec(log)?.[1]
-  await until(() => url() || child.exitCode !== null)
-  assert.ok(url(), log)
-  return { child, url: url() }
-}
-
-const [first, second] = [await startWorker(), await startWorker()]
+const [first, second] = await Promise.all([startBackend(), startBackend()])
 
 function openTab(worker, threadId) {
   const tab = openThread(`${worker.url}/threads/${threadId}`, server.url)
@@ -87,19 +75,58 @@ test("tabs that watch a thread show each other's turns", GUARD, async (t) => {
   await allShow("a|You asked: a|b|You asked: a, b")
 })
 
-test("of two questions at once, one is refused before its model is called", GUARD, async () => {
-  const tabs = [openTab(first, "race"), openTab(second, "race")]
-  const asked = tabs.map((tab, index) =>
-    assert.rejects(tab.ask(`find ${index}`), /still answering/).then(() => index),
+test("a question waits for the earlier one, also in a reloaded tab", GUARD, async () => {
+  const { tabs, ended } = await duringTool("queue")
+  const asked = tabs[0].ask("next")
+  await until(async () => (await (await runs.newest("queue")).status()) === "queued")
+  const reloaded = openTab(second, "queue")
+  const loaded = reloaded.load()
+  await until(() => reloaded.agent.isRunning)
+  finishTool("queue")
+  await Promise.all([ended, asked, loaded])
+  const turns = ["find queue", "shipped", "You asked: find queue"]
+  for (const { texts, errors } of [tabs[0], reloaded]) {
+    assert.deepEqual([texts(), errors], [[...turns, "next", "You asked: find queue, next"], []])
+  }
+})
+
+test("a failure ends the run with error, whose text no reader sees", GUARD, async () => {
+  const tab = openTab(first, "fail")
+  await tab.ask("fail")
+  assert.deepEqual([tab.errors, await (await runs.newest("fail")).status()], [["error"], "error"])
+  await assertNextAnswer(tab, "fail")
+})
+
+test("the backend signs no link for the run of another thread", GUARD, async () => {
+  const { id } = await runs.submit("own", { id: "1", role: "user", content: "hello" })
+  const tokenBy = async (threadId) =>
+    (await fetch(`${first.url}/threads/${threadId}/token?run=${id}`)).json()
+  assert.deepEqual([typeof (await tokenBy("own")), await tokenBy("ow")], ["string", null])
+})
+
+test("a run resumes rightly before its first checkpoint, and after its last", GUARD, async () => {
+  const pool = bucket.subscription("hw-runs")
+  const question = { id: "1", role: "user", content: "ship edges" }
+  for (const _ of ["no checkpoint", "all checkpoints"]) {
+    // The second run has the same id, and LangGraph has finished it.
+    await runs.delete("edges")
+    await pool.pause()
+    const run = await runs.submit("edges", question, { key: question.id })
+    await bucket.stream(`run-${run.id}`).append([{ type: "start" }])
+    await pool.resume()
+    const tab = openTab(first, "edges")
+    await tab.load()
+    assert.equal(await run.wait(), "complete")
+    assert.deepEqual(
+      [tab.texts(), tab.errors],
+      [["ship edges", "shipped", "You asked: ship edges"], []],
+    )
+  }
+  const own = steps().filter((each) => each.question === question.content)
+  assert.deepEqual(
+    own.map(({ step }) => step),
+    ["call", "tool", "answer"],
   )
-  const loser = await Promise.any(asked)
-  const winner = 1 - loser
-  finishTool(winner)
-  await Promise.allSettled(asked)
-  assert.equal(tabs[winner].texts().at(-1), `You asked: find ${winner}`)
-  assert.equal(hasFile(`find ${loser}.asked`), false)
-  await tabs[loser].load()
-  await assertNextAnswer(tabs[loser], `find ${winner}`)
 })
 
 test("a stop through the other worker cancels the tool", GUARD, async (t) => {
@@ -123,53 +150,43 @@ test("a run goes on through kill -9 of the server", GUARD, async () => {
   await assertNextAnswer(tabs[1], "find crash")
 })
 
-test("TypeScript is refused by a run of Python, and stops it", GUARD, async () => {
-  const { ended } = await duringTool("python")
-  await assert.rejects(runs.start("python", []), { code: "THREAD_BUSY" })
-  await runs.stop("python")
-  await Promise.all([ended, until(() => hasFile("python.cancelled"))])
-})
+test("in Chromium, tabs show each message once through a deploy", {
+  timeout: 600_000,
+}, async (t) => {
+  const backends = [first, second]
+  for (const backend of backends) backend.hold("^ship")
+  let api = first.url
+  const held = () => backends.flatMap((backend) => backend.held())
+  const browser = await openInChromium(t, () => api, server.url)
+  const questions = ["call", "tool", "answer"].map((step) => `ship ${step}`)
+  const tabs = []
+  for (const question of questions) {
+    const tab = await browser.openTab(question.replace(" ", "-"))
+    tabs.push(tab)
+    await tab.ask(question)
+    await tab.ask("next")
+  }
+  await until(() => held().length === 3)
+  await until(async () => /^You asked: \[/.test((await tabs[2].lines()).at(-1)))
 
-test("Python is refused by a run of TypeScript, reads it and stops it", GUARD, async () => {
-  const event = { type: "end", list: [null, "ü"] }
-  const run = await runs.start("typescript", async function* (signal) {
-    yield event
-    await once(signal, "abort")
-  })
-  await assert.rejects(openTab(first, "typescript").ask("hello"), /still answering/)
-  const lines = (await text(python("reader", "typescript").stdout)).trim().split("\n")
-  assert.deepEqual(lines.map(JSON.parse), [
-    { type: "event", event },
-    { type: "end", reason: "stopped" },
-  ])
-  assert.equal(await run.wait(), "stopped")
-})
+  // Both backends are replaced, so each run changes its worker.
+  const replacement = await startBackend()
+  api = replacement.url
+  const exits = backends.map(({ child }) => once(child, "exit"))
+  for (const { child } of backends) child.kill("SIGTERM")
+  await Promise.all(exits)
 
-test("the Python recipe for any framework prints the events and the end", GUARD, async () => {
-  assert.equal(await text(python("any_worker").stdout), "{'text': 'hello'}\ncomplete\n")
+  for (const [index, question] of questions.entries()) {
+    const turn = [question, "calls ship", "shipped", `You asked: ${question}`]
+    const expected = [...turn, "next", `You asked: ${question}, next`]
+    const { lines, errors, renders, loads } = await tabs[index].finished()
+    assert.deepEqual([lines, errors, loads], [expected, [], 1])
+    for (const shown of renders) {
+      const beforeNext = shown.includes("next") ? shown.slice(0, shown.indexOf("next")) : shown
+      const kinds = beforeNext.map((line) => line.replace(/^You asked.*/, "answer"))
+      assert.equal(new Set(kinds).size, kinds.length, `a message is shown twice: ${shown}`)
+    }
+    const own = steps().filter((each) => each.question === question)
+    assert.ok(own.length > 3, "the run was not resumed")
+  }
 })
-
-test(
-  "the runs of a killed worker end as interrupted, even one that nobody reads",
-  GUARD,
-  async () => {
-    const body = JSON.stringify({ id: "question", role: "user", content: "find unread" })
-    const headers = { "content-type": "application/json" }
-    await fetch(`${first.url}/threads/unread`, { method: "POST", headers, body })
-    await until(() => hasFile("unread.started"))
-    const unread = await runs.newest("unread")
-    const { tabs, ended } = await duringTool("kill")
-    const run = await runs.newest("kill")
-    first.child.kill("SIGKILL")
-    await ended
-    for (const { errors } of tabs) assert.deepEqual(errors, ["interrupted"])
-    await assertNextAnswer(tabs[1], "find kill")
-    assert.equal(await run.status(), "interrupted")
-    // `status` ends no run, so the other worker has done that, and no later caller has to wait.
-    await until(async () => (await unread.status()) === "interrupted")
-    const returning = openTab(second, "unread")
-    await returning.load()
-    assert.deepEqual(returning.errors, ["interrupted"])
-    await assertNextAnswer(returning, "find unread")
-  },
-)

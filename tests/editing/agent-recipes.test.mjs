@@ -7,6 +7,7 @@ import { randomUUID } from "node:crypto"
 import { once } from "node:events"
 import { buffer } from "node:stream/consumers"
 import { after, test } from "node:test"
+import { setTimeout } from "node:timers/promises"
 import { BaseChatModel } from "@langchain/core/language_models/chat_models"
 import { MemorySaver } from "@langchain/langgraph"
 import { fakeText } from "@tanstack/ai/testing"
@@ -23,7 +24,14 @@ const server = await startServer(process.env.HEADWATER_BINARY, args)
 after(() => server.stop())
 const bucket = new Headwater(server.url, rootKey).bucket("demo")
 const [backend, page] = await importRecipes("docs/ai.md")
-const { StoredAgent, ask, langGraph, runsOf, threadsOf } = await import("../agents/guide.mjs")
+const {
+  StoredAgent,
+  ask,
+  langGraph,
+  runsOf,
+  serve: serveRuns,
+  threadsOf,
+} = await import("../agents/guide.mjs")
 const { finishInterrupted, RunStore } = await import("headwater-client")
 const runs = new RunStore(bucket, { onError() {} })
 
@@ -155,11 +163,66 @@ for (const isEarly of [true, false]) {
 
 test("the recipe for any framework prints the events and the end", async (t) => {
   const { mock } = t.mock.method(console, "log", () => {})
-  await ask(bucket, randomUUID(), { stream: async (input) => ReadableStream.from([input]) }, "a")
+  const serving = serveRuns(bucket, { stream: async (input) => ReadableStream.from([input]) })
+  await ask(bucket, randomUUID(), { id: "1", text: "a" })
+  process.emit("SIGTERM")
+  await serving
   assert.deepEqual(
     mock.calls.flatMap((call) => call.arguments),
-    ["a", "complete"],
+    [
+      { type: "event", event: "a" },
+      { type: "end", reason: "complete" },
+    ],
   )
+})
+
+/** Returns a function that stops the worker. */
+function work(agent) {
+  const stop = new AbortController()
+  const ended = runs.work(agent, { signal: stop.signal })
+  return () => stop.abort() ?? ended
+}
+
+test("AG-UI: a run shows each message once, wherever its first worker has stopped", async () => {
+  const attempt = (id) => [
+    { type: "RUN_STARTED", threadId: "thread", runId: "1" },
+    { type: "STEP_STARTED", stepName: "model" },
+    { type: "REASONING_START", messageId: `why-${id}` },
+    { type: "REASONING_MESSAGE_START", messageId: `why-${id}`, role: "reasoning" },
+    { type: "REASONING_MESSAGE_CONTENT", messageId: `why-${id}`, delta: "Look it up." },
+    { type: "REASONING_MESSAGE_END", messageId: `why-${id}` },
+    { type: "REASONING_END", messageId: `why-${id}` },
+    { type: "TEXT_MESSAGE_START", messageId: id, role: "assistant" },
+    { type: "TEXT_MESSAGE_CONTENT", messageId: id, delta: "One moment." },
+    { type: "TOOL_CALL_START", toolCallId: "call", toolCallName: "find", parentMessageId: id },
+    { type: "TOOL_CALL_ARGS", toolCallId: "call", delta: "{}" },
+    { type: "TOOL_CALL_END", toolCallId: "call" },
+    { type: "TEXT_MESSAGE_END", messageId: id },
+    { type: "STEP_FINISHED", stepName: "model" },
+    { type: "RUN_FINISHED", threadId: "thread", runId: "1" },
+  ]
+  const asItems = (events) => events.map((event) => ({ type: "event", event }))
+  for (let count = 0; count <= attempt("old").length; count++) {
+    const runId = `${randomUUID()}.hw-q${"0".repeat(15)}`
+    const stream = await bucket.stream(`run-${runId}`).create()
+    const first = asItems(attempt("old").slice(0, count))
+    await stream.append([...first, { type: "resumed" }, ...asItems(attempt("new"))])
+    await stream.close({ type: "end", reason: "complete" })
+    const agent = new StoredAgent(bucket)
+    assert.deepEqual(await errorCodes(agent, runId), [])
+    const shown = agent.messages.map(({ content, toolCalls }) => [
+      content,
+      toolCalls?.[0].function.arguments,
+    ])
+    assert.deepEqual(
+      shown,
+      [
+        ["Look it up.", undefined],
+        ["One moment.", "{}"],
+      ],
+      `after ${count} events`,
+    )
+  }
 })
 
 async function all(iterable) {
@@ -198,7 +261,7 @@ class ScriptedModel extends BaseChatModel {
     const questions = messages.filter(({ type }) => type === "human").map(({ text }) => text)
     assert.notEqual(questions.at(-1), "fail", "overloaded")
     const message =
-      questions.at(-1) === "find"
+      messages.at(-1).text === "find"
         ? new AIMessage({ content: "", tool_calls: [{ id: "call", name: "find", args: {} }] })
         : new AIMessage(`You asked: ${questions}`)
     return { generations: [{ message, text: message.text }] }
@@ -221,14 +284,16 @@ async function stoppedThread(middleware) {
   })
   const threadId = randomUUID()
   const start = (question) =>
-    runs.start(threadId, (signal) => langGraph.events(agent, threadId, question, signal))
+    runs.start(threadId, (signal) =>
+      langGraph.events(agent, { threadId, runId: randomUUID(), input: question }, signal),
+    )
   const run = await start("find")
   await until(() => toolSignal)
   await runs.stop(threadId)
   assert.deepEqual([await run.wait(), toolSignal.aborted], ["stopped", true])
   return async (question) => {
     const items = await all((await start(question)).follow())
-    return items.map((item) => item.event ?? item.reason)
+    return items.filter(({ event }) => !event?.messages).map((item) => item.event ?? item.reason)
   }
 }
 
@@ -238,6 +303,61 @@ test("LangGraph.js: a stop cancels the tool, and only the repaired thread goes o
   const askRepaired = await stoppedThread([langGraph.repairToolCalls])
   assert.deepEqual(await askRepaired("next"), [{ text: "You asked: find,next" }, "complete"])
   assert.deepEqual(await askRepaired("fail"), ["error"])
+})
+
+test("LangGraph.js: a run resumes at each point, and ends with the saved messages", async (t) => {
+  let unsaved = 0
+  class SlowSaver extends MemorySaver {
+    async put(...args) {
+      unsaved++
+      await setTimeout(20)
+      return super.put(...args).finally(() => unsaved--)
+    }
+  }
+  const toolCalls = []
+  async function find(_, { signal, toolCall }) {
+    if (toolCalls.push({ id: toolCall.id, unsaved }) === 1) await once(signal, "abort")
+    signal.throwIfAborted()
+    return "found"
+  }
+  const model = t.mock.method(ScriptedModel.prototype, "_generate").mock
+  const agent = createAgent({
+    model: new ScriptedModel({}),
+    tools: [tool(find, { name: "find", schema: { type: "object", properties: {} } })],
+    checkpointer: new SlowSaver(),
+  })
+  const run = await runs.submit(randomUUID(), "find")
+  let hasFinished = false
+  const beforeGraph = (_, signal) => once(signal, "abort").then(() => [])
+  const inTool = (given, signal) => langGraph.events(agent, given, signal)
+  async function* afterGraph(given, signal) {
+    yield* inTool(given, signal)
+    hasFinished = true
+    await once(signal, "abort")
+  }
+  for (const [events, hasReached] of [
+    [beforeGraph, async () => (await run.status()) === "open"],
+    [inTool, () => toolCalls.length > 0],
+    [afterGraph, () => hasFinished],
+  ]) {
+    const stop = work(events)
+    await until(hasReached).finally(stop)
+  }
+  t.after(work(inTool))
+  assert.deepEqual((await all(run.follow())).slice(-3), [
+    { type: "resumed" },
+    {
+      type: "event",
+      event: {
+        messages: [
+          { type: "human", text: "find" },
+          { type: "ai", text: "You asked: find" },
+        ],
+      },
+    },
+    { type: "end", reason: "complete" },
+  ])
+  assert.deepEqual([model.callCount(), toolCalls], [2, Array(2).fill({ id: "call", unsaved: 0 })])
 })
 
 /** Serves a function from `Request` to `Response`, as a framework does. */

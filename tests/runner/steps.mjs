@@ -25,6 +25,7 @@ import { clientsOf, topicsOf } from "./narrow.mjs"
  * @typedef {Row & { name: string, group: string }} Step
  */
 
+const AGENT_FAULTS = "tests/stores/run minio node --test tests/agents/faults.test.mjs"
 const MINIO = ".cache/stores/bin/minio"
 /** What a step reads if it calls Cargo. */
 const CARGO = ["target"]
@@ -409,10 +410,22 @@ const GROUPS = {
       reads: ["sdk/typescript"],
     },
     agents: {
-      purpose: "the guide's LangGraph backend survives races, stops and kills",
-      seconds: 22,
-      run: "node --test tests/agents/langgraph.test.mjs",
+      purpose: "the guide's LangGraph backend works with its page, and both packages share runs",
+      seconds: 30,
+      run: [
+        HEADLESS_SHELL,
+        "node --test tests/agents/langgraph.test.mjs",
+        "node --test tests/agents/languages.test.mjs",
+      ],
       needs: ["debug", "editors", "typescript_package", "agent_frameworks"],
+      reads: ["sdk/typescript", "sdk/python"],
+    },
+    agent_faults: {
+      purpose: "LangGraph's runs survive a deploy, kill -9, a frozen worker and a failover",
+      seconds: 25,
+      run: AGENT_FAULTS,
+      needs: ["debug", "editors", "typescript_package", "agent_frameworks", "minio"],
+      programs: [MINIO],
       reads: ["sdk/typescript", "sdk/python"],
     },
     editing: {
@@ -693,6 +706,14 @@ const GROUPS = {
       needs: ["debug", "suite"],
       load: "quiet",
     },
+    agent_faults_full: {
+      purpose: "200 threads of LangGraph get their three answers through the same faults",
+      seconds: 150,
+      run: `FULL_SIZE=1 ${AGENT_FAULTS}`,
+      needs: ["debug", "editors", "typescript_package", "agent_frameworks", "minio"],
+      programs: [MINIO],
+      reads: ["sdk/typescript", "sdk/python"],
+    },
     processor_time: {
       purpose: "a waiting server is idle, and the cost of requests, chats and the console is flat",
       seconds: 16,
@@ -888,6 +909,13 @@ const GROUPS = {
       run: "bench/interfaces/test",
       needs: ["debug", "linters", "python_libraries", "typescript_package"],
       programs: ["nginx", "redis-server"],
+      reads: ["sdk/python", "sdk/typescript"],
+    },
+    runs_bench: {
+      purpose: "bench/runs works for both packages; measures nothing",
+      seconds: 5,
+      run: "bench/runs/run --questions 2 --runs 2 --tokens 2 --rounds 1",
+      needs: ["debug", "typescript_package", "python_package"],
       reads: ["sdk/python", "sdk/typescript"],
     },
     pool_bench: {

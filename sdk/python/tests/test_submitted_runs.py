@@ -9,6 +9,7 @@ from dataclasses import dataclass
 import httpx
 import pytest
 from headwater_client import (
+    AsyncHeadwater,
     AsyncRunStore,
     Cancellation,
     Cancelled,
@@ -349,6 +350,22 @@ async def test_a_run_that_a_full_bucket_has_refused_goes_on_when_there_is_room(s
         await until(lambda: "BUCKET_BYTES_LIMIT" in caplog.text)
         setup.admin("PUT", f"/-/limits/{setup.name}", {"max_bytes": 1 << 30})
         assert await shown(run) == ["resumed", "answer", "complete"]
+
+
+async def test_a_revoked_key_ends_its_worker_but_not_the_run(setup, async_client):
+    key = await async_client.create_key([f"{setup.name}:admin"])
+    run = await setup.runs.submit("a", "silent")
+    async with AsyncHeadwater(setup.server.url, key.token) as revoked:
+        work = AsyncRunStore(revoked.bucket(setup.name)).work(setup.echo, concurrency=2)
+        worker = asyncio.create_task(work)
+        await has_events(run)
+        await async_client.revoke_key(key.key_id)
+        with pytest.raises(HeadwaterError) as refusal:
+            await worker
+    assert (refusal.value.status, setup.cancelled) == (401, ["silent"])
+    await setup.end_leases()
+    async with setup.worker(finish):
+        assert await shown(run) == ["silent", "resumed", "finished", "complete"]
 
 
 @pytest.mark.parametrize("concurrency", [1, 2])

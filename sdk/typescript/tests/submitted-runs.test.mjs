@@ -474,6 +474,18 @@ describe("submitted runs", { concurrency: true, timeout: 180_000 }, () => {
     assert.deepEqual(await shown(run), ["resumed", "answer", "complete"])
   })
 
+  test("a revoked key ends its worker, but not the run", async (t) => {
+    const { runs, work, bucket, storeOf, endLeases } = await setUpBucket(t)
+    const key = await root.keys.create({ scopes: [`${bucket.id}:admin`] })
+    const ended = storeOf(new Headwater(server.url, key.token)).work(echo, { concurrency: 2 })
+    const run = await runs.submit("a", "silent")
+    await hasEvents(run, 1)
+    await Promise.all([assert.rejects(ended, { status: 401 }), root.keys.revoke(key.id)])
+    await endLeases()
+    work(finish)
+    assert.deepEqual(await shown(run), ["silent", "resumed", "finished", "complete"])
+  })
+
   test("the guide's scopes suffice, and those of a reader show no input", async (t) => {
     const { storeOf, work, bucket, isIdle } = await setUpBucket(t)
     async function clientWith(...scopes) {
