@@ -42,7 +42,7 @@ async def save_slowly(self, config, *rest):
 AsyncSqliteSaver.aput = save_slowly
 
 
-async def ship(question: str, key: Annotated[str, InjectedToolCallId], config: RunnableConfig) -> str:
+async def ship(question: str, key: Annotated[str, InjectedToolCallId], config: RunnableConfig):
     """Ships an order."""
     saving = unsaved[config["configurable"]["thread_id"]]
     async for _ in step(question, "tool", key=key, unsaved=saving):
