@@ -115,9 +115,14 @@ export interface components {
             created_at_ms: number;
             /**
              * Format: int64
-             * @description In a listing: the streams of its pools that keep failing, if there are any.
+             * @description In a listing: the failing streams of its subscriptions, if there are any.
              */
             failing_streams?: number;
+            /**
+             * Format: int64
+             * @description In a listing: the longest wait of its subscriptions, if one has pending streams.
+             */
+            oldest_pending_ms?: number;
             retention_rule?: string;
             /** Format: int64 */
             streams: number;
@@ -871,7 +876,7 @@ export interface components {
             errors: components["schemas"]["ErrorCount"][];
             /**
              * Format: int64
-             * @description The streams of pools that have failed twice or more in a row.
+             * @description The failing streams of pools, and the pending streams of other failed subscriptions.
              */
             failing_streams: number;
             /** Format: int64 */

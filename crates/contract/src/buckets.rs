@@ -15,9 +15,12 @@ pub struct Bucket {
     pub retention_rule: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub subscriptions: Option<usize>,
-    /// In a listing: the streams of its pools that keep failing, if there are any.
+    /// In a listing: the failing streams of its subscriptions, if there are any.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub failing_streams: Option<usize>,
+    /// In a listing: the longest wait of its subscriptions, if one has pending streams.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub oldest_pending_ms: Option<u64>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub bytes: Option<u64>,
 }

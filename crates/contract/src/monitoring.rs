@@ -46,7 +46,7 @@ pub struct Stats {
     pub subscriptions: usize,
     /// The longest time for which a subscription's messages have had no ack.
     pub oldest_pending_ms: u64,
-    /// The streams of pools that have failed twice or more in a row.
+    /// The failing streams of pools, and the pending streams of other failed subscriptions.
     pub failing_streams: usize,
     /// How long the running commit has taken so far.
     pub commit_age_ms: u64,

@@ -32,7 +32,7 @@ pub use self::pool::{LEASES_MAX, Offer, PoolClaim, is_failing};
 pub use self::position::{AlarmChange, Position, SeekCursor};
 pub use self::progress::{Backlog, Due, SHARED_PERIOD_MS};
 pub use self::retry::{Failure, Retry};
-pub use self::turn::{EndedTurn, LeaseEnd};
+pub use self::turn::{EXPIRY_ERROR, EndedTurn, LeaseEnd};
 pub use self::turn_failure::TurnFailure;
 pub use self::update::Update;
 pub use self::wake::{Attempt, WebhookResult};

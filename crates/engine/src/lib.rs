@@ -100,8 +100,9 @@ pub use split::{SplitDriver, SplitPlan, SplitProgress, SplitRequest};
 pub use submit::{LoggedBytes, MultiOutcome, Recording, ReserveMemory, SubmitOptions, Writer};
 pub use subscriptions::{
     AckedLeases, Acknowledged, ClaimedByName, Delivery, DeliveryCounts, LastStall, PendingMessages,
-    PoolStats, PoolStream, PoolWake, SubscriptionCounts, SubscriptionLimits, SubscriptionStats,
-    SubscriptionStatus, Subscriptions, Uncounted, Unlocated, WaitingClaim, WaitingNameClaim, Wake,
+    PoolStats, PoolStream, PoolWake, SubscriptionCounts, SubscriptionHealth, SubscriptionLimits,
+    SubscriptionStats, SubscriptionStatus, Subscriptions, Uncounted, Unlocated, WaitingClaim,
+    WaitingNameClaim, Wake,
 };
 pub use usage::{MEMORY_WARNING_PERCENT, MemoryQuota, OtherMemory, Quotas, Usage};
 pub use warning_limit::WarningLimit;

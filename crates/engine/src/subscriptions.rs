@@ -57,7 +57,7 @@ pub use self::positions::Unlocated;
 use self::queue::DeliveryQueue;
 use self::retries::Deferral;
 use self::scan::Scans;
-pub use self::views::{SubscriptionStats, SubscriptionStatus};
+pub use self::views::{SubscriptionHealth, SubscriptionStats, SubscriptionStatus};
 use self::wake_streams::WakeStreams;
 use super::changes::{self, ChangeSet};
 use super::clock::NodeClock;

@@ -203,7 +203,7 @@ pub fn wants_bytes(raw: Option<&str>) -> Result<bool, Invalid> {
     switch("bytes", bytes.as_deref())
 }
 
-/// Whether a request for a pool asks only for its leased and stalled streams: `active=true`.
+/// Whether a request for a pool asks only for its active streams: `active=true`.
 pub fn wants_active(raw: Option<&str>) -> Result<bool, Invalid> {
     let [active] = parameters(raw, ["active"])?;
     switch("active", active.as_deref())

@@ -111,9 +111,14 @@ impl Pool {
         self.alarms.late_ms(now)
     }
 
-    /// The text of `last_error`, if a stream is failing.
-    pub(super) fn last_error(&self) -> Option<String> {
+    /// The text of `last_error` if a stream is failing, and apart from it that stream's error.
+    pub(super) fn last_error(&self) -> Option<(String, Option<&str>)> {
         self.stalls.describe()
+    }
+
+    /// The number of streams with repeated stalls.
+    pub(super) fn failing_streams(&self) -> usize {
+        self.stalls.failing_count()
     }
 
     /// Takes a stream out of the queue for a new lease. Returns the number of the attempt.
@@ -176,7 +181,9 @@ impl Pool {
             *pending_since = place.since;
         }
         if turn.is_stall() {
-            let last = LastStall { worker: Arc::clone(&lease.holder), error: end.error() };
+            let had_messages = lease.acked.unwrap_or_default() < lease.tail.offset;
+            let last =
+                LastStall { worker: Arc::clone(&lease.holder), error: end.error(), had_messages };
             self.stalls.note(place.stream, &lease.tail.name, last, end.asked_delay_ms());
         }
         self.queue.add(place, turn.delay_ms(random).map(|ms| place.since.plus(ms)));

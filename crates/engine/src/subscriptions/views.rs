@@ -14,7 +14,7 @@ use headwater_core::values::{Definition, Progress, WebhookKey};
 use super::expiries::Expiries;
 use super::pool::PoolStats;
 use super::scan::SCAN_PAGE;
-use super::{SubscriptionCounts, Subscriptions, Tracked};
+use super::{SubscriptionCounts, Subscriptions, Tracked, Tracker};
 use crate::DurableResult;
 
 /// The values of `last_error` that no delivery causes.
@@ -47,8 +47,21 @@ pub struct SubscriptionStatus {
     pub has_failed: bool,
     /// Why that is so, and at which stream a lease has expired.
     pub last_error: Option<String>,
+    /// The error of the failing stream that `last_error` names. It is kept apart, because the text
+    /// of a worker can quote credentials.
+    pub stall_error: Option<Box<str>>,
     /// The beginning of the receiver's response, if that is the cause of `last_error`.
     pub last_response: Option<String>,
+}
+
+/// Whether some subscriptions fail or are behind.
+#[derive(Debug, Default)]
+pub struct SubscriptionHealth {
+    /// The failing streams of pools, and the pending streams of other subscriptions that have the
+    /// status `failed`.
+    pub failing_streams: usize,
+    /// See [`SubscriptionStats::oldest_pending_ms`]. `None` if nothing is pending.
+    pub oldest_pending_ms: Option<u64>,
 }
 
 /// The values of the metrics.
@@ -83,7 +96,14 @@ impl Subscriptions {
 
     /// The current state of a subscription, which may not be durable.
     pub fn status_now(&self, name: &SubscriptionName) -> Result<SubscriptionStatus, Refusal> {
-        let tracker = self.tracker.lock();
+        self.status_in(&self.tracker.lock(), name)
+    }
+
+    fn status_in(
+        &self,
+        tracker: &Tracker,
+        name: &SubscriptionName,
+    ) -> Result<SubscriptionStatus, Refusal> {
         let no = tracker.number(name);
         let tracked = no.and_then(|no| tracker.tracked.get(&no));
         let pending_streams = tracked.map_or(0, |tracked| tracked.pending.len());
@@ -104,6 +124,8 @@ impl Subscriptions {
                 .filter(|_| pending_streams > 0);
             let pool = tracked.and_then(|tracked| tracked.pool.as_ref());
             let failing = pool.and_then(|pool| pool.last_error());
+            let (failing, stall_error) =
+                failing.filter(|_| limit_error.or(error).is_none()).unzip();
             let problem = limit_error.or(error).or(failing.as_deref());
             let will_retry = pending_streams > 0 && progress.problem().is_some();
             let next_attempt = match pool {
@@ -121,12 +143,48 @@ impl Subscriptions {
                 alarm_late_ms: pool.and_then(|pool| pool.alarm_late_ms(self.clock.now().wall)),
                 has_failed: problem.is_some() || expiries.is_some_and(Expiries::are_repeated),
                 last_error: describe(problem, expiries.and_then(Expiries::newest_suspect)),
+                stall_error: stall_error.flatten().map(Box::from),
                 last_response: tracked
                     .filter(|_| is_of_delivery)
                     .and_then(|it| it.last_response.clone()),
                 progress,
             }
         })
+    }
+
+    /// The health of all subscriptions.
+    pub fn health(&self) -> SubscriptionHealth {
+        let tracker = self.tracker.lock();
+        self.health_among(&tracker, tracker.tracked.values())
+    }
+
+    /// The health of the subscriptions of a bucket.
+    pub fn health_of(&self, bucket: &BucketId) -> SubscriptionHealth {
+        let tracker = self.tracker.lock();
+        let numbers = tracker.buckets.get(bucket).into_iter().flat_map(|it| it.numbers.values());
+        self.health_among(&tracker, numbers.filter_map(|no| tracker.tracked.get(no)))
+    }
+
+    fn health_among<'a>(
+        &self,
+        tracker: &Tracker,
+        all: impl Iterator<Item = &'a Tracked> + Clone,
+    ) -> SubscriptionHealth {
+        let failing = |tracked: &Tracked| match &tracked.pool {
+            Some(pool) => pool.failing_streams(),
+            None if tracked.is_paused || tracked.pending.is_empty() => 0,
+            None => match self.status_in(tracker, &tracked.name) {
+                Ok(status) if status.has_failed => status.pending_streams,
+                _ => 0,
+            },
+        };
+        let oldest_pending_ms = self.oldest_pending_ms(all.clone());
+        SubscriptionHealth { failing_streams: all.map(failing).sum(), oldest_pending_ms }
+    }
+
+    fn oldest_pending_ms<'a>(&self, all: impl Iterator<Item = &'a Tracked>) -> Option<u64> {
+        let since = all.filter(|it| !it.is_paused).filter_map(Tracked::pending_since).min()?;
+        Some(self.clock.now().node.0.saturating_sub(since.0))
     }
 
     /// How much of its limits for subscriptions and for links a bucket uses.
@@ -206,8 +264,6 @@ impl Subscriptions {
     /// The values of the metrics.
     pub fn stats(&self) -> SubscriptionStats {
         let tracker = self.tracker.lock();
-        let active = tracker.tracked.values().filter(|tracked| !tracked.is_paused);
-        let oldest = active.filter_map(Tracked::pending_since).min();
         SubscriptionStats {
             subscriptions: tracker.tracked.len(),
             over_limit: tracker.over_limit.len(),
@@ -215,8 +271,7 @@ impl Subscriptions {
             in_flight: tracker.queue.in_flight(),
             counts: tracker.counts,
             pools: tracker.pool_stats(),
-            oldest_pending_ms: oldest
-                .map_or(0, |since| self.clock.now().node.0.saturating_sub(since.0)),
+            oldest_pending_ms: self.oldest_pending_ms(tracker.tracked.values()).unwrap_or(0),
         }
     }
 

@@ -64,6 +64,11 @@ impl Alarms {
         no_longer_due.chain(fallen_due).map(|(_, id)| id)
     }
 
+    /// The streams whose alarms were due at their last checks, the oldest alarm first.
+    pub(super) fn due_streams(&self) -> impl Iterator<Item = StreamId> {
+        self.due.iter().map(|(_, id)| id)
+    }
+
     /// Whether the alarm of a stream was due at its last check.
     pub(super) fn is_due(&self, id: StreamId) -> bool {
         self.due.contains(id)

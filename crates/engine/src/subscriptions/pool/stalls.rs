@@ -23,6 +23,8 @@ pub struct LastStall {
     pub worker: Arc<str>,
     /// The worker's error, or the server's text for an expiry. It must not be logged.
     pub error: Option<Box<str>>,
+    /// Whether the wake had pending messages, and not only an alarm.
+    pub had_messages: bool,
 }
 
 impl LastStall {
@@ -125,21 +127,22 @@ impl Stalls {
         self.failing.len()
     }
 
-    /// The text of the pool's `last_error`, if a stream is failing.
-    pub(super) fn describe(&self) -> Option<String> {
+    /// The text of the pool's `last_error` if a stream is failing, and apart from it that stream's
+    /// error.
+    pub(super) fn describe(&self) -> Option<(String, Option<&str>)> {
         let id = self.failing.first()?;
         let StalledStream { name, count, .. } = self.streams.get(id)?;
-        let cause = match self.last.get(id) {
-            Some(LastStall { error: Some(error), .. }) => format!(": {error}"),
-            Some(_) => ": its last worker has acknowledged nothing".to_owned(),
-            None => String::new(),
+        let (cause, error) = match self.last.get(id).map(|last| last.error.as_deref()) {
+            Some(None) => (": its last worker has acknowledged nothing", None),
+            error => ("", error.flatten()),
         };
-        let others = match self.failing.len() {
+        let all = match self.failing.len() {
             1 => String::new(),
-            all => format!(" ({all} streams are failing)"),
+            all => format!("{all} streams are failing; "),
         };
         let stream = name.local();
-        Some(format!("the stream \"{stream}\" has failed {count} times in a row{cause}{others}"))
+        let text = format!("{all}the stream \"{stream}\" has failed {count} times in a row{cause}");
+        Some((text, error))
     }
 
     fn uncount(&self, dropped: impl IntoIterator<Item = LastStall>) {
@@ -168,7 +171,11 @@ mod tests {
         let (before, mut stalls) = (usage.state_memory_bytes(), Stalls::new(Arc::clone(&usage)));
         let counted = || usize::try_from(usage.state_memory_bytes() - before).unwrap();
         let name = StreamName::on_base("/a").unwrap();
-        let last = LastStall { worker: "w".into(), error: Some("e".repeat(500).into()) };
+        let last = LastStall {
+            worker: "w".into(),
+            error: Some("e".repeat(500).into()),
+            had_messages: true,
+        };
         for no in (0..1_200).chain(0..10) {
             stalls.note(StreamId::new(ShardNo(0), no), &name, last.clone(), None);
         }

@@ -4,15 +4,18 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use headwater_core::ids::{
-    BucketId, NodeTime, Offset, Revision, StreamName, SubscriptionName, WallTime,
-};
+use headwater_core::ids::{NodeTime, Offset, Revision, StreamName, SubscriptionName, WallTime};
 use headwater_core::refusal::Refusal;
 use headwater_core::subscription::{Link, LinkType};
 use headwater_core::values::Subscription;
 
+use super::Pool;
 use super::stalls::{LastStall, Stalls};
 use crate::subscriptions::{Subscriptions, Tracker};
+
+/// The most due alarms whose streams are listed as active. Many alarms can have one time, and must
+/// not push the failing streams off the first page.
+const ACTIVE_ALARMS_MAX: usize = 100;
 
 /// The state of one stream in a pool.
 #[derive(Debug, Clone)]
@@ -64,8 +67,8 @@ impl Subscriptions {
         self.shards.with_subscription(name, all).unwrap_or_default()
     }
 
-    /// The first `limit` streams after the name `after` that are leased or have stalled. A lease
-    /// outlasts its stream, which is then listed like a missing one.
+    /// The first `limit` streams after the name `after` that are leased, have stalled, or have one of
+    /// the oldest due alarms. A lease outlasts its stream, which is then listed like a missing one.
     pub fn active_links_now(
         &self,
         name: &SubscriptionName,
@@ -78,7 +81,10 @@ impl Subscriptions {
             pool.leases.names_after(&start).take(limit).cloned().collect()
         })?;
         let stalled = tracker.stalls_of(name).into_iter().flat_map(Stalls::names);
-        for stream in stalled.filter(|stream| stream.local() > after) {
+        let pool = tracker.pool_named(name).into_iter();
+        let due = pool.flat_map(|pool| pool.alarms.due_streams()).take(ACTIVE_ALARMS_MAX);
+        let late: Vec<_> = due.filter_map(|id| Some(self.shards.tail_of(id)?.name)).collect();
+        for stream in stalled.chain(&late).filter(|stream| stream.local() > after) {
             names.insert(stream.clone());
             if names.len() > limit {
                 names.pop_last();
@@ -92,13 +98,6 @@ impl Subscriptions {
         names.into_iter().map(link).collect()
     }
 
-    /// The number of failing streams in the pools of a bucket.
-    pub fn failing_streams(&self, bucket: &BucketId) -> usize {
-        let tracker = self.tracker.lock();
-        let names = tracker.buckets.get(bucket).into_iter().flat_map(|it| it.numbers.keys());
-        names.filter_map(|name| tracker.stalls_of(name)).map(Stalls::failing_count).sum()
-    }
-
     /// Whether a claim waits for a stream of any pool.
     pub fn has_waiting_claims(&self) -> bool {
         self.waiting_claims.load(Ordering::Relaxed) > 0
@@ -106,8 +105,12 @@ impl Subscriptions {
 }
 
 impl Tracker {
+    fn pool_named(&self, name: &SubscriptionName) -> Option<&Pool> {
+        self.tracked.get(&self.number(name)?)?.pool.as_deref()
+    }
+
     fn stalls_of(&self, name: &SubscriptionName) -> Option<&Stalls> {
-        Some(&self.tracked.get(&self.number(name)?)?.pool.as_ref()?.stalls)
+        Some(&self.pool_named(name)?.stalls)
     }
 
     pub(in crate::subscriptions) fn pool_stats(&self) -> PoolStats {

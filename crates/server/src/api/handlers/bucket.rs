@@ -9,7 +9,7 @@ use headwater_core::state::{ClockStep, wall_at};
 use headwater_core::wire::headers::Fields;
 use headwater_core::wire::path::{self, Surface};
 use headwater_core::wire::query::{self, ListingQuery};
-use headwater_engine::{BucketMetadata, wait_for_disk};
+use headwater_engine::{BucketMetadata, SubscriptionHealth, wait_for_disk};
 use http::{StatusCode, header};
 use serde_json::json;
 
@@ -152,12 +152,16 @@ pub(crate) async fn list_buckets(
     found.truncate(limit);
     let next_cursor = found.last().filter(|_| has_more).map(|(id, _)| id.as_str().to_owned());
     let steps = owner.clock_steps().await?;
-    let rows = found.iter().map(|(id, metadata)| Bucket {
-        subscriptions: Some(metadata.subscriptions).filter(|count| *count > 0),
-        failing_streams: (metadata.subscriptions > 0)
-            .then(|| owner.engine.subscriptions.failing_streams(id))
-            .filter(|count| *count > 0),
-        ..entry(id, metadata, &steps)
+    let rows = found.iter().map(|(id, metadata)| {
+        let subscriptions = Some(metadata.subscriptions).filter(|count| *count > 0);
+        let health = subscriptions.map(|_| owner.engine.subscriptions.health_of(id));
+        let SubscriptionHealth { failing_streams, oldest_pending_ms } = health.unwrap_or_default();
+        Bucket {
+            subscriptions,
+            failing_streams: Some(failing_streams).filter(|count| *count > 0),
+            oldest_pending_ms,
+            ..entry(id, metadata, &steps)
+        }
     });
     let mut buckets: Vec<_> = rows.collect();
     let ids: Vec<BucketId> = found.into_iter().map(|(id, _)| id).collect();
@@ -175,6 +179,7 @@ fn entry(bucket: &BucketId, metadata: &BucketMetadata, steps: &[ClockStep]) -> B
         retention_rule: metadata.default_rule.non_empty().map(|rule| rule.to_string()),
         subscriptions: None,
         failing_streams: None,
+        oldest_pending_ms: None,
         bytes: None,
     }
 }

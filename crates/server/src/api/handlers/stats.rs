@@ -61,7 +61,7 @@ fn gather(
         buckets: contents.buckets,
         subscriptions: subscriptions.subscriptions,
         oldest_pending_ms: subscriptions.oldest_pending_ms,
-        failing_streams: subscriptions.pools.failing_streams,
+        failing_streams: owner.engine.subscriptions.health().failing_streams,
         commit_age_ms: millis(owner.engine.commit_age()),
         damage_found: metrics.damage.get(),
         disk: Disk {

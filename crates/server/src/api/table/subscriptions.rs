@@ -39,7 +39,7 @@ pub(super) const ROUTES: &[Route] = &[
         .query(&[
             AFTER,
             LIMIT,
-            ("active", "true: only the streams of a pool that are leased or have stalled."),
+            ("active", "true: only the streams of a pool that are leased, stalled or late."),
         ]),
     patch("{subscriptions}/{id}", RouteName::UpdateSubscription, Permission::Subscribe)
         .owner(Subscription(|owner, call, name, _| Box::pin(update::update(owner, call, name))))

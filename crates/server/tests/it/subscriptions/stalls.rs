@@ -124,3 +124,22 @@ fn new_streams_are_announced_without_delay_while_workers_stall() {
     assert!(SUB.show(&server)["next_attempt_at"].is_string());
     wake_events(&server, 4);
 }
+
+#[test]
+fn the_statistics_and_the_bucket_show_a_failed_subscription_unless_it_is_paused() {
+    let (server, clock) = pending_pull();
+    let shown = || {
+        let bucket = server.send(get("/-/buckets")).value()["buckets"][0].take();
+        let all = server.send(get("/-/stats")).value();
+        json!([all["failing_streams"], bucket["failing_streams"], bucket["oldest_pending_ms"]])
+    };
+    wake_events(&server, 1);
+    clock.pass(500);
+    assert_eq!(shown(), json!([0, null, 500]));
+    for _ in 0..2 {
+        SUB.finish(&server, &SUB.claim(&server), &[]);
+    }
+    assert_eq!(shown(), json!([1, 1, 500]));
+    SUB.send_patch(&server, &json!({ "paused": true }));
+    assert_eq!(shown(), json!([0, null, null]));
+}

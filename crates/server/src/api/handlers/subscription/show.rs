@@ -8,7 +8,7 @@ use headwater_core::access::{Action, Subject};
 use headwater_core::ids::{BucketId, NodeTime, SubscriptionName};
 use headwater_core::lifetime::rfc3339;
 use headwater_core::state::{ClockStep, wall_at};
-use headwater_core::subscription::Link;
+use headwater_core::subscription::{EXPIRY_ERROR, Link};
 use headwater_core::values::Destination;
 use headwater_core::wire::path;
 use headwater_core::wire::query::{ListingQuery, wants_active};
@@ -25,6 +25,9 @@ use crate::http::{Failure, HandlerResult, Head, respond};
 use crate::node::OwnerHandle;
 use crate::node::wake::links_json;
 use crate::node::wake::signing::SigningKey;
+
+/// Replaces the error of a worker for a credential that may not read it.
+const HIDDEN_ERROR: &str = "its worker has reported an error, which needs admin on the bucket";
 
 /// `GET {subscriptions}/{id}`.
 pub(crate) async fn show(
@@ -143,6 +146,8 @@ struct Describer {
     is_server_paused: bool,
     /// A receiver can be in a private network, so only the operator may read its responses.
     shows_responses: bool,
+    /// The error of a worker can quote its credentials, so only an admin of the bucket may read it.
+    shows_worker_errors: bool,
 }
 
 impl Describer {
@@ -166,11 +171,17 @@ impl Describer {
             signing,
             is_server_paused: config.paused,
             shows_responses: permissions.has(Action::Admin, Subject::Node),
+            shows_worker_errors: permissions.has(Action::Admin, Subject::Bucket(bucket)),
         })
     }
 
     fn time(&self, at: NodeTime) -> String {
         rfc3339(wall_at(&self.steps, at))
+    }
+
+    /// The error of a stall, as far as the credential may read it.
+    fn stall_error<'a>(&self, error: &'a str) -> &'a str {
+        if self.shows_worker_errors || error == EXPIRY_ERROR { error } else { HIDDEN_ERROR }
     }
 
     fn add_pool_state(&self, stream: &mut LinkedStream, state: PoolStream) {
@@ -182,7 +193,10 @@ impl Describer {
         if stream.has_pending || attempt > 1 {
             stream.retry_after_ms = Some(retry_after_ms);
             stream.last_worker = Some(last_stall.as_ref().map(|last| (*last.worker).to_owned()));
-            stream.last_error = Some(last_stall.and_then(|last| last.error).map(String::from));
+            // Clients would blame a new message for the error of an alarm.
+            let last_stall = last_stall.filter(|last| last.had_messages || !stream.has_pending);
+            let error = last_stall.and_then(|last| last.error);
+            stream.last_error = Some(error.map(|error| self.stall_error(&error).to_owned()));
         }
     }
 
@@ -206,6 +220,10 @@ impl Describer {
         } else {
             SubscriptionState::Active
         };
+        let last_error = last_error.as_ref().map(|problem| match &status.stall_error {
+            Some(error) => format!("{problem}: {}", self.stall_error(error)),
+            None => problem.clone(),
+        });
         let time = |at| self.time(at);
         SubscriptionEntry {
             id: name.id().to_owned(),
@@ -227,7 +245,7 @@ impl Describer {
             pending_streams: *pending_streams,
             pending_since: status.pending_since.map(time),
             next_attempt_at: status.next_attempt.filter(|_| !is_paused).map(time),
-            last_error: last_error.clone(),
+            last_error,
             last_response: status.last_response.clone().filter(|_| self.shows_responses),
         }
     }

@@ -204,3 +204,44 @@ fn the_claim_of_an_ack_needs_a_token_of_the_rate_limit_of_its_bucket() {
     let request = bearer(ack_and_claim(&[ack_body(&first, None, false)], 1), &worker);
     assert_eq!([(); 2].map(|()| wakes(server.send(request.clone())).len()), [1, 0]);
 }
+
+#[test]
+fn only_an_admin_of_the_bucket_reads_the_error_of_a_worker() {
+    const ERROR: &str = "503 at /translate?key=service-key";
+    let (server, clock) = with_auth();
+    let next_wake = || wakes(server.send(bearer(SUB.claim_up_to(1), ROOT))).remove(0);
+    for wake in [Some(claim_new(&server, "in.a", ROOT)), None] {
+        let lease = wake.unwrap_or_else(next_wake)["lease"].take();
+        let failure = json!({ "lease": lease, "done": true, "error": ERROR });
+        server.send(bearer(SUB.post("ack", &failure), ROOT)).expect(200);
+    }
+    let requests = [
+        get(SUB.0),
+        get(format!("{}?active=true", SUB.0)),
+        get("/-/subscriptions/demo"),
+        SUB.put(&config()),
+        SUB.patch(&json!({ "retry_now": true })),
+    ];
+    for (scopes, may_read) in [
+        (&["demo:admin"][..], true),
+        (&["demo:read,subscribe"], false),
+        (&["demo/sub*:admin", "demo/in.*:admin", "other:admin", "demo:subscribe"], false),
+    ] {
+        let credential = token(&server, scopes);
+        for request in &requests {
+            let shown = server.send(bearer(request.clone(), &credential)).expect(200);
+            let shown = shown.text();
+            assert_eq!(shown.contains(ERROR), may_read, "{scopes:?}: {shown}");
+            assert_eq!(shown.contains("needs admin on the bucket"), !may_read, "{shown}");
+        }
+    }
+
+    next_wake();
+    clock.pass(MINUTE);
+    let reader = token(&server, &WORKER);
+    eventually("the reader sees the server's own text", || {
+        let shown = server.send(bearer(get(SUB.0), &reader)).value();
+        shown["streams"][0]["last_error"] == "its last lease has expired"
+            && shown["last_error"].as_str().unwrap().ends_with("its last lease has expired")
+    });
+}

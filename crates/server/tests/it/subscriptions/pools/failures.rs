@@ -2,8 +2,8 @@
 
 use serde_json::{Value, json};
 
-use super::{SUB, ack_body, claim, finish, heartbeat, next_wake, pending, streams};
-use crate::clock::{HOUR, MINUTE, SECOND};
+use super::{SUB, ack_body, claim, finish, heartbeat, next_wake, pending, seek_alarm, streams};
+use crate::clock::{HOUR, MINUTE, SECOND, START};
 use crate::metrics::{check, measured};
 use crate::support::{Headwater, Request, eventually, get, has_members, post, put};
 
@@ -185,4 +185,36 @@ fn pending_since_follows_a_busy_stream_that_never_catches_up() {
         clock.pass(SECOND);
     }
     assert_eq!(measured(&server, OLDEST_PENDING), Some(2.0));
+}
+
+#[test]
+fn the_error_of_an_alarm_is_not_shown_for_a_later_message() {
+    let (server, _) = pending(&["in.a"]);
+    assert!(server.send(seek_alarm("in.a", 1)).status < 300);
+    fail(&server, None, "of the alarm");
+    assert_eq!(first_stream(&server)["last_error"], "of the alarm");
+    server.write("in.a", "two");
+    assert_eq!(first_stream(&server)["last_error"], Value::Null);
+    fail(&server, None, "of the message");
+    assert_eq!(first_stream(&server)["last_error"], "of the message");
+}
+
+#[test]
+fn the_active_streams_include_those_of_the_hundred_oldest_due_alarms() {
+    let (server, clock) = pending(&[]);
+    let active = || server.send(get(format!("{}?active=true", SUB.0))).value()["streams"].take();
+    server.create_all((0..=100).map(|no| put(format!("/demo/in.{no}")).text("one")));
+    let time = |no: u64| START + HOUR + 100 - no;
+    let cursor =
+        |no| json!({ "stream": format!("in.{no}"), "offset": "now", "alarm_at_ms": time(no) });
+    let cursors: Value = (0..=100).map(cursor).collect();
+    assert!(server.send(SUB.post("seek", &json!({ "cursors": cursors }))).status < 300);
+    assert_eq!(active(), json!([]));
+    clock.pass(HOUR);
+    eventually("the first alarm is listed", || active()[0]["path"] == "in.100");
+    clock.pass(SECOND);
+    eventually("all alarms are due", || SUB.show(&server)["pending_streams"] == 101);
+    let active = active();
+    let times = active.as_array().unwrap().iter().map(|link| link["alarm_at_ms"].as_u64());
+    assert_eq!((times.len(), times.max()), (100, Some(Some(time(1)))));
 }

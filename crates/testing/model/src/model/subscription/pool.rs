@@ -43,6 +43,8 @@ pub(super) struct Stalls {
     count: u32,
     last_worker: Option<String>,
     last_error: Value,
+    /// Whether the last wake had pending messages, and not only an alarm.
+    had_messages: bool,
     retry_after_ms: Option<u64>,
 }
 
@@ -170,7 +172,9 @@ impl Pool {
         }
         let (count, last_worker) = (self.attempt(lease.stream), Some(lease.holder.clone()));
         let retry_after_ms = asked_ms.map(|ms| ms.min(RETRY_AFTER_MS_MAX));
-        self.stalls.insert(lease.stream, Stalls { count, last_worker, last_error, retry_after_ms });
+        let had_messages = lease.cursor < lease.tail;
+        let stalls = Stalls { count, last_worker, last_error, had_messages, retry_after_ms };
+        self.stalls.insert(lease.stream, stalls);
         let own = count.checked_sub(STALLS_FAILING).map(|earlier| delay_window(earlier, now));
         let asked = retry_after_ms.map(|ms| now + ms);
         let (start, end) = own.map(RangeInclusive::into_inner).unzip();
@@ -269,8 +273,8 @@ impl Subscription {
             last_delay.map(|start| if now < *start { ANY } else { UNCHECKED }).into();
     }
 
-    /// Adds the state of each stream to `links`. With `only_active`, it omits those without a lease
-    /// or stalls, and adds the leases that have outlasted their links.
+    /// Adds the state of each stream to `links`. With `only_active`, it omits those without a lease,
+    /// stalls or a due alarm, and adds the leases that have outlasted their links.
     pub(super) fn pool_links(&self, links: &Value, only_active: bool, live: &Live<'_>) -> Value {
         let mut links: BTreeMap<_, _> =
             elements(links).map(|link| (text(&link["path"]), link.clone())).collect();
@@ -287,10 +291,12 @@ impl Subscription {
             if link["has_pending"] == true || attempt > 1 {
                 let stalls = self.pool.stalls.get(&live[name].id);
                 link["last_worker"] = json!(stalls.map(|it| &it.last_worker));
-                link["last_error"] = json!(stalls.map(|it| &it.last_error));
+                let current = stalls.filter(|it| it.had_messages || link["has_pending"] == false);
+                link["last_error"] = json!(current.map(|it| &it.last_error));
                 link["retry_after_ms"] = stalls.and_then(|it| it.retry_after_ms).into();
             }
-            (!only_active || lease.is_some() || attempt > 1).then_some(link)
+            let is_late = live.get(name).is_some_and(|it| self.pool.alarms.is_due(it.id));
+            (!only_active || lease.is_some() || attempt > 1 || is_late).then_some(link)
         });
         described.collect()
     }
