@@ -36,7 +36,7 @@ pub(crate) struct List {
 ///
 /// For a pool, it shows the number of alarms, and how late the oldest due one is. For the first
 /// failing streams, it reports the record, the pending messages, the worker and the error. On a
-/// terminal, it also lists the first streams that are leased or have stalled.
+/// terminal, it also lists the first active streams.
 #[derive(Debug, clap::Args)]
 #[command(after_help = SHOW_EXAMPLES)]
 pub(crate) struct Show {
@@ -44,9 +44,9 @@ pub(crate) struct Show {
     #[arg(long)]
     streams: bool,
 
-    /// List the streams of a pool that are leased or have stalled, with their workers, pending
-    /// messages and errors. A stream is failing from its third attempt on, unless its handler has
-    /// asked for a delay.
+    /// List the streams of a pool that are leased, have stalled or have a late alarm, with their
+    /// workers, pending messages and errors. A stream is failing from its third attempt on, unless
+    /// its handler has asked for a delay.
     #[arg(long, conflicts_with = "streams")]
     active: bool,
 
@@ -186,7 +186,7 @@ fn print_first_active(target: &Target, mut table: Table, screen: Screen) -> Outc
         print(b"\n")?;
         table.print(&active.links[..active.links.len().min(ACTIVE_SHOWN_MAX)])?;
         if active.has_more || active.links.len() > ACTIVE_SHOWN_MAX {
-            say("more streams are leased or have stalled: --active lists all");
+            say("more streams are active: --active lists all");
         }
     }
     report_failing(target, &active, screen);
@@ -215,8 +215,13 @@ fn report_failing(target: &Target, Active { failing, delayed, .. }: &Active, scr
     }
     let Some(first) = failing.first() else { return };
     let (skip, retry) = (stalls::skip_command(target, first), printable(&target.command("retry")));
-    let what = if first.has_pending { "message" } else { "alarm" };
-    hint(screen, &format!("`{skip}` shows the {what} that blocks it, and asks before it skips"));
+    let what = stalls::obstacle(first);
+    let shown = if stalls::is_stuck(first) {
+        format!("the {what} that blocks it")
+    } else {
+        format!("its next {what}, which may be good")
+    };
+    hint(screen, &format!("`{skip}` shows {shown}, and asks before it skips"));
     hint(screen, &format!("once the handler is fixed, `{retry}` tries again without a delay"));
 }
 

@@ -1,7 +1,5 @@
 //! `headwater subscription skip`.
 
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
-
 use headwater_contract::{LinkedStream, SeekCursor, member};
 use headwater_core::ids::Offset;
 use headwater_core::subscription::AlarmChange;
@@ -10,13 +8,13 @@ use serde_json::Value;
 use super::distance::Ruler;
 use super::seek::move_cursors;
 use super::show::report_discarded;
-use super::stalls::{self, Active};
+use super::stalls::{self, Active, Stall};
 use super::target::Target;
 use crate::client::page::{self, offset_number};
 use crate::client::{Client, typed};
 use crate::confirm;
 use crate::failure::{Exit, Failure, Outcome};
-use crate::output::screen::{Screen, printable, say};
+use crate::output::screen::{Paint, Screen, printable, say};
 
 /// Show the message that blocks a stream of a pool, and skip only that message.
 ///
@@ -24,13 +22,16 @@ use crate::output::screen::{Screen, printable, say};
 /// It then asks for confirmation, so you can also use it just to look. The message stays in the
 /// stream, and `headwater subscription seek` can replay it.
 ///
-/// If the stream has no pending message, it offers to clear the stream's alarm instead.
+/// If the stream has no pending message and has failed at its alarm, it offers to clear that.
+///
+/// A handler that works from the stream's state still reads a skipped message. If its fold throws,
+/// change the fold instead.
 ///
 /// If a worker moves the cursor before the answer, nothing is skipped.
 #[derive(Debug, clap::Args)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct Args {
-    /// The stream, named without the bucket [default: the only stream that is failing].
+    /// The stream, named without the bucket [default: the only failing stream, if it is stuck].
     #[arg(long, value_name = "NAME")]
     stream: Option<String>,
 
@@ -50,6 +51,9 @@ const EXAMPLES: &str = "\
 Examples:
   headwater subscription skip demo/mail
   headwater subscription skip demo/mail --stream order-7 --yes";
+
+const STATE_HINT: &str = "a handler that works from the stream's state still reads a skipped \
+    message; if its fold throws, change the fold to accept or ignore the message instead";
 
 /// The most bytes of the message that are shown.
 const SHOWN_BYTES_MAX: usize = 2_000;
@@ -80,10 +84,20 @@ pub(super) fn run(args: &Args, screen: Screen) -> Outcome {
     let (client, active) = (Client::new(&target.server)?, Active::of(target)?);
     let name = args.stream.as_deref().map_or_else(|| only_failing(target, &active), Ok)?;
     let link = pending_link(target, &client, name)?;
+    if args.stream.is_none() && !stalls::is_stuck(&link) {
+        let what = format!("no stream of {target} is stuck at a message or an alarm");
+        return Err(Failure::new(Exit::Conflict, what)
+            .causes([format!("in {}, {}", link.path, stalls::doubt(&link))])
+            .hint(format!("`{}` shows it all the same", stalls::skip_command(target, &link))));
+    }
     if let Some(time) = stalls::only_alarm(&link) {
-        let rings_at = UNIX_EPOCH + Duration::from_millis(link.alarm_at_ms.flatten().unwrap_or(0));
-        let state = if rings_at > SystemTime::now() { ", which is not due yet" } else { "" };
-        explain(&link, "alarm", &format!("alarm: {time}{state}"), &active);
+        if !matches!(Stall::of(&link), Some(Stall::Stuck | Stall::Failing | Stall::Failed)) {
+            let what = format!("cannot skip in {}: it has no pending message", link.path);
+            return Err(Failure::new(Exit::Conflict, what).causes([format!(
+                "its alarm of {time} stays, since no handler has failed at it"
+            )]));
+        }
+        explain(&link, &format!("alarm: {time}"), &active);
         return clear_alarm(args, &client, &link, screen);
     }
     let ruler = Ruler { client: &client, stream: target.stream(&link.path)?, link: &link };
@@ -92,7 +106,8 @@ pub(super) fn run(args: &Args, screen: Screen) -> Outcome {
         return Err(Failure::new(Exit::Conflict, what));
     }
     let message = first_pending(&ruler)?;
-    explain(&link, "message", &message.preview(), &active);
+    explain(&link, &message.preview(), &active);
+    screen.say_labelled(Paint::Hint, "hint:", STATE_HINT);
     confirm::require(&format!("skip 1 message of {}?", printable(&link.path)), args.yes)?;
     move_cursors(target, &[move_unless_changed(&link, message.next_offset.to_string())])?;
     say(format_args!("skipped 1 message of {}", printable(&link.path)));
@@ -180,20 +195,17 @@ fn first_pending(ruler: &Ruler<'_>) -> Result<Message, Failure> {
     Ok(Message { bytes, offset, next_offset: Offset(next_offset), record })
 }
 
-/// Prints what an operator needs to decide whether the message or the alarm, which `noun` names, is
-/// to blame.
-fn explain(link: &LinkedStream, noun: &str, preview: &str, active: &Active) {
+/// Prints what an operator needs to decide whether the message or the alarm is to blame.
+fn explain(link: &LinkedStream, preview: &str, active: &Active) {
     say(stalls::describe(link).unwrap_or_else(|| {
         let backlog = stalls::backlog(link).map(|backlog| format!("; {backlog}"));
         format!("{} has not failed{}", printable(&link.path), backlog.unwrap_or_default())
     }));
     say(format_args!("  {preview}"));
-    if !stalls::fails(link) {
-        say(format_args!("this {noun} has not failed repeatedly, so it may be good"));
-    }
+    say(stalls::doubt(link));
     let others = active.failing.iter().filter(|other| other.path != link.path).count();
     let bound = if active.has_more { "at least " } else { "" };
-    let outage = format!("if the cause is an outage, this {noun} is good");
+    let outage = format!("if the cause is an outage, this {} is good", stalls::obstacle(link));
     match others {
         0 if !active.has_more => say("no other stream is failing"),
         1 => say(format_args!("{bound}1 other stream is failing; {outage}")),

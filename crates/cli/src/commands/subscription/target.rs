@@ -37,7 +37,7 @@ struct Address {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Selection {
     All,
-    /// The streams of a pool that are leased or have stalled.
+    /// The streams of a pool that are leased, have stalled or have a due alarm.
     Active,
 }
 

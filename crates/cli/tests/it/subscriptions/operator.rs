@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 
 use super::Subscription;
 use crate::fake::{answer, serve};
-use crate::support::{DEMO, Directory, Server, json, run, send};
+use crate::support::{DEMO, Directory, Server, eventually, json, run, send};
 use crate::terminal::on_terminal;
 
 const POOL: &str = "/-/subscriptions/demo/jobs";
@@ -70,7 +70,7 @@ fn hints_lead_from_the_listing_to_the_message_that_blocks_a_stream() {
         assert!(shown.contains(part), "{part} in {shown}");
     }
     let unconfirmed = pool.run("skip", &[]).fails_with(2);
-    for part in [cause, error, r#"message: "bad""#, "no other stream is failing", "--yes"] {
+    for part in [cause, error, r#"message: "bad""#, "no other stream is failing", "fold", "--yes"] {
         assert!(unconfirmed.contains(part), "{part} in {unconfirmed}");
     }
     assert_eq!(pool.streams("acked_record"), [1]);
@@ -92,7 +92,9 @@ fn skip_takes_one_message_of_any_content_type_and_counts_the_other_failing_strea
     }
     assert!(pool.run("skip", &["--yes"]).fails_with(2).contains("jobs-10 is failing"));
     let skipped = pool.run("skip", &["--stream=jobs-10", "--yes"]);
-    assert!(skipped.stderr.contains("message: first\n1 other stream is failing"), "{skipped:?}");
+    for part in ["message: first\nthis message may be good", "1 other stream is failing"] {
+        assert!(skipped.stderr.contains(part), "{part} in {skipped:?}");
+    }
     assert_eq!(pool.streams("pending_messages"), [2, 1]);
     assert!(pool.run("skip", &["--stream=jobs-10", "--yes"]).stderr.contains("may be good"));
     assert!(pool.run("skip", &["--stream=jobs-10", "--yes"]).fails_with(4).contains("no pending"));
@@ -156,12 +158,57 @@ fn alarms_are_shown_and_skip_clears_one_unless_it_has_changed() {
 
     let (code, output) = confirm_after(&server, "subscription skip demo/jobs", || set_alarm(2_000));
     assert!(code == Some(4) && output.contains("it has changed meanwhile"), "{output}");
+    fail(&pool, "Error: no such order");
     let cleared = pool.run("skip", &["--stream=jobs-1", "--yes", "--json"]).ok();
     assert_eq!(json(&cleared)["alarm_at_ms"], 2_000);
     assert_eq!(pool.streams("alarm_at_ms"), [Value::Null]);
+}
 
-    set_alarm(1 << 45);
-    assert!(pool.run("skip", &["--stream=jobs-1"]).fails_with(2).contains("is not due yet"));
+#[test]
+fn a_repeated_skip_keeps_an_alarm_at_which_no_handler_has_failed() {
+    let directory = Directory::new();
+    let server = Server::start(&directory, DEMO);
+    let pool = create_pool(&server);
+    server.create_json("demo/jobs-1", r#"["bad"]"#);
+    let skip = || pool.run("skip", &["--stream=jobs-1", "--yes"]);
+    for at_ms in [1_u64 << 45, 1_000] {
+        let cursor = json!({ "stream": "jobs-1", "record": 0, "alarm_at_ms": at_ms });
+        post(&server, "seek", &json!({ "cursors": [cursor] }));
+        for _ in 0..2 {
+            fail(&pool, "Error: no such order");
+        }
+        skip().ok();
+        assert!(skip().fails_with(4).contains("no handler has failed at it"));
+        assert_eq!(pool.streams("alarm_at_ms"), [at_ms]);
+    }
+    let wake = json(&pool.run("claim", &[]).ok());
+    let delay = json!({ "lease": wake["lease"], "done": true, "retry_after_ms": 600_000 });
+    post(&server, "ack", &delay);
+    skip().fails_with(4);
+    assert_eq!(pool.streams("alarm_at_ms"), [1_000]);
+}
+
+#[test]
+fn a_message_is_named_only_once_it_has_failed_alone() {
+    let directory = Directory::new();
+    let server = Server::start(&directory, DEMO);
+    let pool = create_pool(&server);
+    server.create_json("demo/jobs-1", r#"["good","bad"]"#);
+    fail(&pool, "Error: no such customer");
+    let named = pool.run("skip", &["--stream=jobs-1"]).fails_with(2);
+    for part in ["once in a batch from record 0", "may be good: any message of the failed batch"] {
+        assert!(named.contains(part), "{part} in {named}");
+    }
+
+    pool.run("update", &["--lease=1s"]).ok();
+    pool.run("claim", &[]).ok();
+    eventually("the lease expires", || pool.streams("attempt") == [3]);
+    let shown = pool.run("show", &[]).stderr;
+    for part in ["2 times in a batch from record 0", "its next message, which may be good"] {
+        assert!(shown.contains(part), "{part} in {shown}");
+    }
+    assert!(pool.run("skip", &["--yes"]).fails_with(4).contains("a worker that crashes"));
+    assert_eq!(pool.streams("acked_record"), [0]);
 }
 
 #[test]
