@@ -60,6 +60,8 @@ test("a word of a title finds its stream, in steps of limited work", async (t) =
   const search = page.getByLabel("Title or name contains")
   await search.fill("parcel")
   await shows(page.locator("tbody a"), "parcels", "a")
+  await search.fill("Refunds ")
+  await shows(page.locator("tbody a"), "b")
   await search.fill("4182")
   await sees(page, "enter its whole value under “Attribute”")
 
@@ -73,4 +75,16 @@ test("a word of a title finds its stream, in steps of limited work", async (t) =
   assert.equal(pages, 10)
   await press(page, "Search further")
   await until(() => pages === 20)
+})
+
+test("a narrow window confirms an append whose message is off the screen", async (t) => {
+  const { page, open, send } = await setUp(t)
+  await send("PUT", "/demo/a", "1")
+  await page.setViewportSize({ width: 390, height: 800 })
+  await open("/demo/a")
+  await page.getByLabel("Message", { exact: true }).fill("2")
+  await press(page, "Append")
+  const { y, height } = await page.getByText("Appended.").boundingBox()
+  assert.ok(y > 0 && y + height < 800)
+  await inspect(page, "appended")
 })

@@ -62,20 +62,20 @@ test("a stuck stream shows its error and its message, and the keyboard skips tha
   await seek("mail-1", { record: 150 })
   await fail()
   await open("/")
-  await shows(page.locator("h1"), "The handlers of pools keep failing at 1 stream")
+  await shows(page.locator("h1"), "Workers or webhooks fail at 1 stream")
   await inspect(page, "failing-overview")
-  await follow(page, "1 failing stream in the pools of demo")
+  await follow(page, "1 failing stream in demo")
   await follow(page, "mailer")
   const failing = panel(page, "Failing streams")
   for (const text of ["is stuck at #150", ERROR, "worker-7", '"mail": 150', "250 messages since"]) {
     await sees(failing, text)
   }
-  await sees(failing, "delayed")
+  await sees(failing, "after a delay")
   // The overview reports a subscription by this figure.
   assert.ok((await send("GET", "/-/stats")).json().oldest_pending_ms > 0)
   await inspect(page, "stuck-pool")
   await press(page, "Retry now")
-  await sees(panel(page, "Progress"), "queued")
+  await sees(panel(page, "Progress"), "waiting for a worker")
   await until(() => hasFocus(page))
 
   await follow(failing, "mail-1")
@@ -109,8 +109,8 @@ test("a stream that waits for a rate limit comes after a stuck one", async (t) =
     "mail-1 is delayed by its handler at #0",
   )
   await shows(panel(page, "Failing streams").getByRole("link"), "mail-2")
-  await page.getByRole("button", { name: "Skip this message…" }).last().click()
-  await sees(dialog, "has only asked for a delay")
+  await page.getByRole("button", { name: "Skip the first message…" }).click()
+  await sees(dialog, "has only asked for a delay, so the message at #0 may be good")
 })
 
 test("an error is not shown beside the message of a later position", async (t) => {
@@ -153,7 +153,8 @@ test("a skip warns of other failures, and changes nothing if the cursor has move
   assert.equal((await linkOf("mail-1")).acked_offset, offset(3))
   await press(dialog, "Show the first pending message")
   await shows(dialog.locator("pre"), "two")
-  await press(dialog, "Skip this message")
+  await sees(dialog, "No attempt has failed there, so the message at byte 3 may be good")
+  await press(dialog, "Skip it anyway")
   await until(async () => (await linkOf("mail-1")).acked_offset === offset(6))
 
   await dialog.waitFor({ state: "detached" })
@@ -197,7 +198,7 @@ test("a seek counts the present messages, and goes exactly where it was confirme
   const row = page.getByRole("row").filter({ has: page.getByText("mail-1", { exact: true }) })
   await press(row, "Replay…")
   await send("POST", "/demo/mail-1", mails(1001))
-  await dialog.getByLabel("From").fill("now")
+  await dialog.getByLabel("From").fill("Now")
   await press(dialog, "Move the cursor")
   await sees(dialog, "never gets 1,001 messages")
   await send("POST", "/demo/mail-1", mails(5))
@@ -219,7 +220,7 @@ test("a dialog stays while the worker finishes its stream", async (t) => {
   await send("PUT", "/demo/mail-1", [1])
   const wake = await claim()
   await open(POOL)
-  await press(panel(page, "Leased and stalled streams"), "Replay…")
+  await press(panel(page, "Active streams"), "Replay…")
   await dialog.getByLabel("From").fill("#0")
   await finish(wake, { acks: [{ stream: "mail-1", offset: wake.streams[0].tail_offset }] })
   await sees(page, "No worker has a stream")

@@ -85,7 +85,11 @@ export function usePaged<T extends Page>(
   const listing = JSON.stringify([path, options.query])
   const [position, setPosition] = useState({ listing, cursors: [] as string[] })
   const cursors = position.listing === listing ? position.cursors : []
-  const query = { limit: PAGE_ROWS, ...options.query, after: cursors.at(-1) }
+  const query = {
+    limit: PAGE_ROWS,
+    ...options.query,
+    after: cursors.at(-1) ?? options.query?.after,
+  }
   const polled = usePolled(path, { ...options, query })
   const isCurrent = JSON.stringify(polled.query) === JSON.stringify(query)
   const after = polled.data?.has_more !== false && polled.data?.next_cursor

@@ -17,7 +17,7 @@ export function Buckets() {
 function AllBuckets() {
   const may = usePermissions()
   const [prefix, setPrefix] = useParameter("prefix")
-  const options = { query: { prefix, bytes: true }, everyMs: 10_000 }
+  const options = { query: { prefix: prefix.trim(), bytes: true }, everyMs: 10_000 }
   const page = usePaged<BucketListing>("/-/buckets", options)
   const columns: Column<Bucket>[] = [
     { title: "Bucket", cell: (it) => <Link to={bucketPath(it.bucket_id)}>{it.bucket_id}</Link> },

@@ -42,7 +42,8 @@ export function Streams({ bucket }: { bucket: string }) {
   const may = usePermissions()
   const readable = may.prefixes("read", bucket)
   const [prefix, setPrefix] = useParameter("prefix", readable[0])
-  const [contains, setContains] = useParameter("contains")
+  const [typed, setTyped] = useParameter("contains")
+  const contains = typed.trim()
   const [attr, setAttr] = useParameter("attr")
   const [order, setOrder] = useParameter("order")
   const mayList = readable.some((allowed) => prefix.startsWith(allowed))
@@ -78,7 +79,7 @@ export function Streams({ bucket }: { bucket: string }) {
         {may.prefixes("create", bucket).length > 0 && <NewStream bucket={bucket} />}
       </Top>
       <search class="search row">
-        <SearchInput label="Title or name contains" value={contains} onChange={setContains} />
+        <SearchInput label="Title or name contains" value={typed} onChange={setTyped} />
         <SearchInput label="Name begins with" value={prefix} onChange={setPrefix} />
         <SearchInput label="Attribute: name=value" value={attr} onChange={setAttr} />
         <Choice label="Order" options={ORDERS} value={order} onChange={setOrder} />

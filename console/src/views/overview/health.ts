@@ -98,8 +98,8 @@ export function problemsOf(stats: Stats, error?: unknown): Problem[] {
       },
     stats.failing_streams > 0 && {
       label: "Streams fail",
-      title: `The handlers of pools keep failing at ${count(stats.failing_streams, "stream")}`,
-      detail: "Such a stream is stuck until its handler succeeds, or you skip what it fails at.",
+      title: `Workers or webhooks fail at ${count(stats.failing_streams, "stream")}`,
+      detail: "The later messages of such a stream wait, and the server retries without end.",
     },
     !stats.paused &&
       stats.oldest_pending_ms > PENDING_MAX_MS && {

@@ -6,19 +6,16 @@ import { Link } from "../../router"
 import { HealthIcon } from "../../ui/icons"
 import { Pairs, Panel, useTitle } from "../../ui/layout"
 import { ErrorText, Name } from "../../ui/text"
-import { FailingPools } from "./failing-pools"
 import { FirstSteps } from "./first-steps"
 import { type Problem, problemsOf } from "./health"
 import { Plots } from "./plots"
 import { Refusals } from "./refusals"
+import { SubscriptionLinks } from "./subscription-links"
 
 const EMPTY = {
   title: "The server runs. Nothing is in it yet",
   detail: "Create a stream, write to it, and watch it arrive here. It takes a minute.",
 }
-
-/** A longer wait is mentioned before it counts as a problem, because a stream may be stuck. */
-const PENDING_SHOWN_MS = 10_000
 
 export function Overview({ data: stats, error }: Polled<Stats>) {
   useTitle("Overview")
@@ -39,13 +36,7 @@ export function Overview({ data: stats, error }: Polled<Stats>) {
         <div>
           <h1>{summary.title}</h1>
           <p>{summary.detail}</p>
-          {stats.failing_streams > 0 && <FailingPools failing={stats.failing_streams} />}
-          {stats.oldest_pending_ms > PENDING_SHOWN_MS && (
-            <p>
-              Messages have been pending for {duration(stats.oldest_pending_ms)}.{" "}
-              <Link to="/-/subscriptions">Check the subscriptions</Link>
-            </p>
-          )}
+          <SubscriptionLinks {...stats} />
         </div>
       </div>
       {isEmpty ? (

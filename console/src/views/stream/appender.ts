@@ -1,7 +1,7 @@
 /** Appends as an idempotent producer, so that a message that is sent again is stored once. */
 
 import { describe, hasCode, isRefusal } from "../../api/session"
-import type { Source } from "./source"
+import { type Source, withoutRevision } from "./source"
 
 const UNCONFIRMED_MAX = 100
 
@@ -44,7 +44,8 @@ function settle(key: string, attempt: Attempt) {
 /** `isDuplicate`: an earlier attempt has stored the message. */
 export async function appendOnce(source: Source, contentType: string, text: string) {
   const body = source.charset.encode(text)
-  const key = JSON.stringify([source.name.bucket, source.name.id, source.incarnation, text])
+  const { name, incarnation } = source
+  const key = JSON.stringify([name.bucket, name.id, withoutRevision(incarnation), text])
   const earlier = unconfirmed.get(key)
   const attempt = earlier ?? begin(key)
   const headers = {

@@ -27,14 +27,17 @@ const WAITS: Record<string, string> = {
 export function Write({ info, extent, source, reader, may }: StreamProps) {
   const { submit, error, isBusy } = useAction()
   const [text, setText] = useState("")
-  const [wasDuplicate, setWasDuplicate] = useState(false)
+  const [outcome, setOutcome] = useState("")
   const box = useRef<HTMLTextAreaElement>(null)
   if (info.status === "Closed" || !may("append")) return null
   async function append() {
     // The button is disabled once the box is empty, and would lose the focus.
     box.current?.focus()
-    setWasDuplicate(false)
-    setWasDuplicate((await appendOnce(source, info.content_type, text)).isDuplicate)
+    setOutcome("")
+    const { isDuplicate } = await appendOnce(source, info.content_type, text)
+    setOutcome(
+      isDuplicate ? "The earlier attempt was stored, so this one added nothing." : "Appended.",
+    )
     // What was typed during the request stays.
     setText((now) => (now === text ? "" : now))
     if (["page", "paused"].includes(reader.state.value.mode)) reader.resume()
@@ -48,7 +51,10 @@ export function Write({ info, extent, source, reader, may }: StreamProps) {
           spellcheck={false}
           placeholder={extent.isJson ? "A JSON value" : "Text"}
           value={text}
-          onInput={(it) => setText(it.currentTarget.value)}
+          onInput={(it) => {
+            setText(it.currentTarget.value)
+            setOutcome("")
+          }}
         />
         <Alert text={error} />
         <div class="row">
@@ -58,9 +64,7 @@ export function Write({ info, extent, source, reader, may }: StreamProps) {
           {extent.isJson && <span class="soft">Each element of an array is a message.</span>}
         </div>
         <p class="soft" role="status">
-          {isBusy
-            ? "Sending…"
-            : wasDuplicate && "The earlier attempt was stored, so this one added nothing."}
+          {isBusy ? "Sending…" : outcome}
         </p>
       </form>
     </Panel>

@@ -64,6 +64,9 @@ export interface Page {
   isClosed: boolean
 }
 
+/** A redaction changes only the revision, which follows a dot in the incarnation. */
+export const withoutRevision = (incarnation: string): string => incarnation.replace(/\..*/, "")
+
 export class Source {
   readonly isJson: boolean
   readonly charset: Charset

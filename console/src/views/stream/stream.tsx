@@ -1,6 +1,7 @@
 /** The view of one stream. */
 
-import { useEffect, useMemo, useRef, useState } from "preact/hooks"
+import { Fragment } from "preact"
+import { useEffect, useMemo, useRef } from "preact/hooks"
 import { bucketLabel, bucketPath, resourcePath, type StreamName } from "../../api/paths"
 import { type Action, usePermissions } from "../../api/permissions"
 import { usePaged, usePolled } from "../../api/polling"
@@ -20,7 +21,7 @@ import { Messages } from "./messages"
 import { Attributes, Producers, Rule, Write } from "./panels"
 import { Reader } from "./reader"
 import { SnapshotPanel } from "./snapshot"
-import { Source } from "./source"
+import { Source, withoutRevision } from "./source"
 import { Timeline } from "./timeline"
 
 const FORKS_ON_PAGE = 10
@@ -39,7 +40,7 @@ export function Stream({ name }: { name: StreamName }) {
       error,
       change: changeBetween(first.current, data.incarnation),
     }
-    return <Incarnation key={data.incarnation} {...props} />
+    return <Incarnation key={withoutRevision(data.incarnation)} {...props} />
   }
   return (
     <>
@@ -65,10 +66,9 @@ const CHANGES = {
 
 type Change = keyof typeof CHANGES
 
-/** A redaction changes only the revision, which follows a dot in the incarnation. */
 function changeBetween(earlier: string, current: string): Change | undefined {
   if (earlier === current) return undefined
-  return earlier.split(".")[0] === current.split(".")[0] ? "redacted" : "replaced"
+  return withoutRevision(earlier) === withoutRevision(current) ? "redacted" : "replaced"
 }
 
 const parentOf = ({ bucket }: StreamName): [string, string] => [
@@ -84,9 +84,14 @@ interface IncarnationProps {
   change?: Change
 }
 
+/** After a redaction, all that has read the stream begins again. A draft stays. */
 function Incarnation({ name, info, error, change }: IncarnationProps) {
   const permissions = usePermissions()
-  const [reader] = useState(() => new Reader(new Source(name, info), parameter("filter") ?? ""))
+  const { incarnation } = info
+  const reader = useMemo(
+    () => new Reader(new Source(name, info), parameter("filter") ?? ""),
+    [incarnation],
+  )
   const extent = useMemo(() => new Extent(info), [info])
   useEffect(() => {
     const wanted = parameter(extent.isJson ? "record" : "offset") ?? ""
@@ -104,25 +109,27 @@ function Incarnation({ name, info, error, change }: IncarnationProps) {
     <>
       <div class="top">
         <Heading title={name.id} parent={parentOf(name)}>
-          <Actions {...props} />
+          <Actions key={incarnation} {...props} />
         </Heading>
         <Facts {...props} />
         <p role="status">{change && CHANGES[change]}</p>
         {subscription && <CursorNotice name={{ subscription, stream: name }} />}
-        <Timeline {...props} forks={forks.data?.forks ?? []} />
+        <Timeline key={incarnation} {...props} forks={forks.data?.forks ?? []} />
       </div>
       <ErrorText error={error} />
       <div class="stream">
         {/* The panels come first, so that the keyboard need not pass each message. */}
         <div class="aside">
           <Write {...props} />
-          <SnapshotPanel {...props} />
-          <Rule {...props} />
-          <Attributes {...props} />
+          <Fragment key={incarnation}>
+            <SnapshotPanel {...props} />
+            <Rule {...props} />
+            <Attributes {...props} />
+          </Fragment>
           <Forks page={forks} />
           <Producers {...props} />
         </div>
-        <Messages {...props} />
+        <Messages key={incarnation} {...props} />
       </div>
     </>
   )

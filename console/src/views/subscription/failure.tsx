@@ -1,19 +1,13 @@
-/** Why a stream of a pool fails, and at which message or alarm. */
+/** Why a stream of a pool fails, and at which message or alarm if that is known. */
 
 import type { ComponentChildren } from "preact"
 import { useEffect, useState } from "preact/hooks"
-import {
-  type CursorName,
-  cursorPath,
-  isDelayed,
-  isFailing,
-  linkIn,
-  queryFor,
-} from "../../api/cursors"
+import { type CursorName, cursorPath, linkIn, queryFor } from "../../api/cursors"
 import { usePolled } from "../../api/polling"
 import { describe } from "../../api/session"
-import type { LinkedStream, Subscription } from "../../api/types"
-import { dateTime, duration, time } from "../../format"
+import { getsDelay, hasExpired, isFailing, type Stall, stallOf } from "../../api/stalls"
+import type { LinkedStream, Subscription, SubscriptionEntry } from "../../api/types"
+import { dateTime, duration } from "../../format"
 import { Link } from "../../router"
 import { Pairs, Panel } from "../../ui/layout"
 import { ErrorText, Name } from "../../ui/text"
@@ -22,6 +16,7 @@ import {
   alarmText,
   backlogText,
   cursorText,
+  doubtText,
   type LinkProps,
   obstacleText,
   StreamAtCursor,
@@ -32,26 +27,44 @@ import { type OpenSeek, useSeekDialog } from "./seek"
 /** Each failure reads its message, so only this many more are shown at a time. */
 const FAILURES_SHOWN = 5
 
-const stateText = (link: LinkedStream) =>
-  `${isDelayed(link) ? "is delayed by its handler" : "is stuck"} at ${obstacleText(link)}`
+/** An outage or a rate limit affects many streams, which must not hide the few with a bad message. */
+const PANELS: Record<string, Stall[]> = {
+  Failing: ["stuck", "failing"],
+  Retried: ["failed"],
+  Delayed: ["delayed"],
+}
+
+function headline(link: LinkedStream): string {
+  const stall = stallOf(link)
+  if (stall === "stuck") return `is stuck at ${obstacleText(link)}`
+  if (stall === "delayed") return `is delayed by its handler at ${obstacleText(link)}`
+  if (hasExpired(link)) return "keeps losing its worker"
+  if (stall === "failing") return "keeps failing"
+  return `has failed once, ${link.has_pending ? "in a batch from" : "at"} ${obstacleText(link)}`
+}
 
 interface FailuresProps {
   bucket: string
-  /** With its leased and stalled streams. */
+  /** With its active streams. */
   pool: Subscription
   open: OpenSeek
 }
 
-/** A rate limit delays many streams, which must not hide the few with a bad message. */
 export const Failures = (props: FailuresProps) => (
   <>
-    <Stalled {...props} state="Failing" links={props.pool.streams.filter(isFailing)} />
-    <Stalled {...props} state="Delayed" links={props.pool.streams.filter(isDelayed)} />
+    {Object.entries(PANELS).map(([state, stalls]) => (
+      <Stalled
+        {...props}
+        key={state}
+        state={state}
+        links={stalls.flatMap((stall) => props.pool.streams.filter((it) => stallOf(it) === stall))}
+      />
+    ))}
   </>
 )
 
 interface StalledProps extends FailuresProps {
-  state: "Failing" | "Delayed"
+  state: string
   links: LinkedStream[]
 }
 
@@ -64,7 +77,7 @@ function Stalled({ bucket, pool, open, state, links }: StalledProps) {
         const name = { subscription: pool.id, stream: { bucket, id: link.path } }
         return (
           <Failure key={link.path} name={name} link={link} pool={pool} open={open}>
-            <StreamAtCursor name={name} link={link} /> {stateText(link)}
+            <StreamAtCursor name={name} link={link} />
           </Failure>
         )
       })}
@@ -82,6 +95,7 @@ export function CursorNotice({ name }: { name: CursorName }) {
   const { data, error } = usePolled<Subscription>(cursorPath(name), { query: queryFor(name) })
   const [dialog, open] = useSeekDialog()
   const link = data && linkIn(data, name)
+  const stall = link && stallOf(link)
   const subscription = (
     <Link to={cursorPath(name)}>
       <Name text={name.subscription} />
@@ -90,9 +104,9 @@ export function CursorNotice({ name }: { name: CursorName }) {
   return (
     <section class="subscriber" aria-label="Subscription">
       <ErrorText error={error} />
-      {link && (isFailing(link) || isDelayed(link)) ? (
+      {link && stall && stall !== "abandoned" ? (
         <Failure name={name} link={link} pool={data} open={open}>
-          The subscription {subscription} {stateText(link)}
+          The subscription {subscription}
         </Failure>
       ) : (
         link && (
@@ -108,39 +122,49 @@ export function CursorNotice({ name }: { name: CursorName }) {
 }
 
 interface FailureProps extends LinkProps, Pick<FailuresProps, "pool" | "open"> {
-  /** The heading. */
+  /** The subject of the heading. */
   children: ComponentChildren
 }
 
 function Failure({ name, link, pool, open, children }: FailureProps) {
   const since = link.pending_since ? ` since ${dateTime(Date.parse(link.pending_since))}` : ""
+  const isStuck = stallOf(link) === "stuck"
   const pairs = {
     Error: link.last_error ? (
       <span class="error">
         <Name text={link.last_error} />
       </span>
     ) : (
-      "The worker has reported none."
+      "None is known."
     ),
     Worker: link.last_worker && <Name text={link.last_worker} />,
-    Message: link.has_pending && (
+    Message: link.has_pending && isStuck && (
       <FirstPending key={`${link.incarnation} ${link.acked_offset}`} name={name} link={link} />
     ),
     Waiting: link.has_pending && backlogText(link) + since,
-    Alarm: !!link.alarm_at_ms && alarmText(link),
-    [`Attempt ${link.attempt}`]: nextAttemptText(pool, [link]),
+    Alarm: !!link.alarm_at_ms && alarmText(link, pool),
+    [`Attempt ${link.attempt}`]: nextAttemptText(pool, link),
   }
+  const button = (kind: "skip" | "clear", text: string) => (
+    <div class="row">
+      <button type="button" onClick={() => open(kind, name)}>
+        {text}
+      </button>
+    </div>
+  )
   return (
-    <div class="failure">
+    <div class={isFailing(link) ? "failure" : "failure passing"}>
       <p>
-        <b>{children}</b>
+        <b>
+          {children} {headline(link)}
+        </b>
       </p>
       <Pairs pairs={pairs} />
-      <div class="row">
-        <button type="button" onClick={() => open(link.has_pending ? "skip" : "clear", name)}>
-          {link.has_pending ? "Skip this message…" : "Clear this alarm…"}
-        </button>
-      </div>
+      <div>{doubtText(link)}</div>
+      {link.has_pending
+        ? getsDelay(link) &&
+          button("skip", isStuck ? "Skip this message…" : "Skip the first message…")
+        : isFailing(link) && button("clear", "Clear this alarm…")}
     </div>
   )
 }
@@ -159,11 +183,11 @@ function FirstPending({ name, link }: LinkProps) {
 }
 
 /** The server tells only when the first delay of a pool ends, and not which stream has it. */
-export function nextAttemptText(pool: Subscription, failing: LinkedStream[]): string {
-  if (failing.every((link) => link.holder)) return "running now"
+export function nextAttemptText(pool: SubscriptionEntry, link: LinkedStream): string {
+  if (link.holder) return "running now"
   if (pool.status === "paused") return "when the pool is resumed"
-  if (!pool.next_attempt_at) return "queued, until a worker is free"
-  const askedMs = failing.length === 1 && failing[0]?.retry_after_ms
-  if (askedMs) return `delayed by at least ${duration(askedMs)}, as its handler has asked`
-  return `delayed; the pool’s next retry is at ${time(Date.parse(pool.next_attempt_at))}`
+  if (!pool.next_attempt_at || !getsDelay(link)) return "waiting for a worker"
+  return link.retry_after_ms
+    ? `after a delay of at least ${duration(link.retry_after_ms)}, as its handler has asked`
+    : "after a delay of up to about a minute, when a worker is free"
 }

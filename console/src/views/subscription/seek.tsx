@@ -1,19 +1,24 @@
 /** The dialogs that change a cursor. They outlast the row or the panel that has opened them. */
 
+import type { ComponentChildren } from "preact"
 import { useState } from "preact/hooks"
-import { type CursorName, cursorPath, isDelayed, isFailing, STREAMS_MAX } from "../../api/cursors"
-import { request } from "../../api/session"
-import type { LinkedStream, Subscription } from "../../api/types"
-import { count, number, parsePosition } from "../../format"
+import { type CursorName, cursorPath, STREAMS_MAX } from "../../api/cursors"
+import { resourcePath } from "../../api/paths"
+import { usePolled } from "../../api/polling"
+import { isRefusal, isTemporary, request } from "../../api/session"
+import { isFailing, stallOf } from "../../api/stalls"
+import type { LinkedStream, StreamInfo, Subscription } from "../../api/types"
+import { count, dateTime, number, parsePosition } from "../../format"
 import { type Fields, OpenDialog, type Question, TextField } from "../../ui/controls"
 import { Name } from "../../ui/text"
 import { amountBetween, pendingAmount } from "../stream/pending"
+import type { Source } from "../stream/source"
 import { Cursor } from "./cursor"
-import { alarmText } from "./link"
+import { doubtText } from "./link"
 import { MessagePreview } from "./message-preview"
 
-const SKIP = "Skip this message"
-const DELAYED = "The handler has only asked for a delay, so this message is probably good."
+const STATE_ADVICE =
+  "A handler that works from the stream’s state still reads a skipped message. If its fold throws, change the fold instead."
 
 export type OpenSeek = (kind: "replay" | "skip" | "clear", name: CursorName) => void
 
@@ -47,15 +52,19 @@ async function reviewSkip(name: CursorName): Promise<Question> {
   const message = await cursor.firstPending()
   if (!message) throw new Error("This stream has no pending message any more.")
   const at = extent.label(message.position)
+  const isStuck = stallOf(link) === "stuck"
   return {
     sentences: [
       `This skips 1 message, at ${at}. The workers never get it, but it stays in the stream.`,
-      <MessagePreview message={message} source={source} />,
-      lastFailure(link, "message"),
-      ...(isDelayed(link) ? [DELAYED] : []),
+      <Redactable source={source}>
+        <MessagePreview message={message} source={source} />
+        {lastFailure(link)}
+      </Redactable>,
+      isStuck ? doubtText(link) : <b class="error">{doubtText(link)}</b>,
       others,
+      STATE_ADVICE,
     ],
-    confirm: SKIP,
+    confirm: isStuck ? "Skip this message" : "Skip it anyway",
     action: () => cursor.moveTo(message.end),
   }
 }
@@ -73,11 +82,17 @@ const ClearAlarm = ({ name, onClose }: Props) => (
 
 async function reviewAlarm(name: CursorName): Promise<Question> {
   const [cursor, others] = await Promise.all([Cursor.read(name), otherFailures(name, "alarm")])
-  const { link } = cursor
-  if (!link.alarm_at_ms) throw new Error("This stream has no alarm any more.")
-  const effect = `This clears the alarm of ${alarmText(link)}. The workers never get it.`
+  const { link, source } = cursor
+  if (!link.alarm_at_ms || link.has_pending || !isFailing(link)) {
+    throw new Error("This stream no longer fails at its alarm.")
+  }
   return {
-    sentences: [effect, lastFailure(link, "alarm"), others],
+    sentences: [
+      `This clears the alarm of ${dateTime(link.alarm_at_ms)}. The workers never get it.`,
+      <Redactable source={source}>{lastFailure(link)}</Redactable>,
+      doubtText(link),
+      others,
+    ],
     confirm: "Clear this alarm",
     action: () => cursor.clearAlarm(),
   }
@@ -86,10 +101,22 @@ async function reviewAlarm(name: CursorName): Promise<Question> {
 /** What a stream can fail at. */
 type Obstacle = "message" | "alarm"
 
-const lastFailure = ({ last_error }: LinkedStream, obstacle: Obstacle) =>
-  last_error
-    ? ["Its last attempt failed with ", <Name text={last_error} />]
-    : `No worker has reported an error for it, so this ${obstacle} may be good.`
+const lastFailure = ({ last_error }: LinkedStream) =>
+  last_error && (
+    <p>
+      The last error of the stream: <Name text={last_error} />
+    </p>
+  )
+
+/** Shows what can quote a stream, until that is redacted or deleted. */
+function Redactable({ source, children }: { source: Source; children: ComponentChildren }) {
+  const { data, error } = usePolled<StreamInfo>(resourcePath(source.name, "info"), {
+    everyMs: 1000,
+  })
+  const isGone = isRefusal(error) && !isTemporary(error)
+  const isOutdated = data ? data.incarnation !== source.incarnation : isGone
+  return <>{isOutdated ? "The stream was redacted or deleted meanwhile." : children}</>
+}
 
 async function otherFailures(name: CursorName, obstacle: Obstacle): Promise<string> {
   const query = { active: "true", limit: STREAMS_MAX }
@@ -107,7 +134,7 @@ const Replay = ({ name, onClose }: Props) => (
     title={["Replay ", <Name text={name.stream.id} />, "?"]}
     confirm="Move the cursor"
     isDangerous
-    review={(field: Fields) => reviewReplay(name, field("position").trim())}
+    review={(field: Fields) => reviewReplay(name, field("position").trim().toLowerCase())}
     onClose={onClose}
   >
     <p>The consumer continues from there. The next step says how many messages that affects.</p>

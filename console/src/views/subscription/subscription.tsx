@@ -1,44 +1,24 @@
 /** One subscription, with the cursors of its streams, and in a pool their workers. */
 
-import { FAILING_ATTEMPT, isDelayed, isFailing, STREAMS_MAX } from "../../api/cursors"
+import { STREAMS_MAX } from "../../api/cursors"
 import { bucketLabel, subscriptionPath, subscriptionsPath } from "../../api/paths"
-import { type Paged, usePaged } from "../../api/polling"
+import { usePaged } from "../../api/polling"
 import { sendJson } from "../../api/session"
-import type { LinkedStream, Subscription, SubscriptionEntry } from "../../api/types"
+import { isFailing } from "../../api/stalls"
+import type { Subscription, SubscriptionEntry } from "../../api/types"
 import { count, dateTime, duration, time } from "../../format"
 import { ActionButton } from "../../ui/controls"
-import { type Column, Pager, Pairs, Panel, Table, Top } from "../../ui/layout"
+import { Pairs, Panel, Top } from "../../ui/layout"
 import { ErrorText, Name } from "../../ui/text"
 import { markedText } from "../stream/content"
 import { Failures, nextAttemptText } from "./failure"
-import { alarmText, backlogText, cursorText, StreamAtCursor } from "./link"
-import { type OpenSeek, useSeekDialog } from "./seek"
+import { useSeekDialog } from "./seek"
+import { ActiveStreams, AllStreams, POLL_MS } from "./streams"
 
 interface Props {
   bucket: string
   subscription: SubscriptionEntry
 }
-
-const POLL_MS = 2000
-
-const LEASE_COLUMNS: Column<LinkedStream>[] = [
-  { title: "Worker", cell: (it) => (it.holder ? <Name text={it.holder} /> : "none") },
-  {
-    title: "Leased for",
-    class: "num",
-    cell: ({ leased_since }) =>
-      leased_since && duration(Math.max(0, Date.now() - Date.parse(leased_since))),
-  },
-  {
-    title: "Attempt",
-    class: "num",
-    cell: (it) => {
-      if (isDelayed(it)) return `${it.attempt}, delayed`
-      const { attempt = 1 } = it
-      return attempt < FAILING_ATTEMPT ? attempt : <span class="error">{attempt}, failing</span>
-    },
-  },
-]
 
 export function SubscriptionView({ bucket, id }: { bucket: string; id: string }) {
   const path = subscriptionPath(bucket, id)
@@ -48,7 +28,6 @@ export function SubscriptionView({ bucket, id }: { bucket: string; id: string })
   const query = { active: "true", limit: STREAMS_MAX }
   const active = usePaged<Subscription>(isPool && path, { query, everyMs: POLL_MS })
   const [dialog, open] = useSeekDialog()
-  const all = <Streams bucket={bucket} page={page} open={open} empty="It links no stream yet." />
   return (
     <>
       <Top
@@ -64,68 +43,17 @@ export function SubscriptionView({ bucket, id }: { bucket: string; id: string })
           <div class="aside">
             <Progress subscription={page.data} active={active.data} />
           </div>
-          {isPool ? (
-            <div class="tables">
-              {active.data && <Failures bucket={bucket} pool={active.data} open={open} />}
-              <Panel title="Leased and stalled streams">
-                <Streams
-                  bucket={bucket}
-                  page={active}
-                  details={LEASE_COLUMNS}
-                  open={open}
-                  empty={idleText(page.data)}
-                />
-              </Panel>
-              <Panel title="All streams">{all}</Panel>
-            </div>
-          ) : (
-            <div class="tables">{all}</div>
-          )}
+          <div class="tables">
+            {active.data && <Failures bucket={bucket} pool={active.data} open={open} />}
+            <ActiveStreams bucket={bucket} page={active} open={open} />
+            <AllStreams bucket={bucket} page={page} open={open} />
+          </div>
           <div class="aside">
             <Definition {...page.data} />
           </div>
         </div>
       )}
       {dialog}
-    </>
-  )
-}
-
-const idleText = ({ paused, pending_streams }: SubscriptionEntry) =>
-  pending_streams > 0 && !paused
-    ? "Streams are pending, but no worker has one. If this lasts, check that your workers are running."
-    : "No worker has a stream, and no stream has stalled."
-
-interface StreamsProps {
-  bucket: string
-  page: Paged<Subscription>
-  /** Further columns, after the name. */
-  details?: Column<LinkedStream>[]
-  open: OpenSeek
-  empty: string
-}
-
-function Streams({ bucket, page, details = [], open, empty }: StreamsProps) {
-  if (!page.data) return null
-  const { id: subscription, streams, alarms } = page.data
-  const nameOf = ({ path }: LinkedStream) => ({ subscription, stream: { bucket, id: path } })
-  const replay = (link: LinkedStream) => (
-    <button type="button" class="plain" onClick={() => open("replay", nameOf(link))}>
-      Replay…
-    </button>
-  )
-  const columns: Column<LinkedStream>[] = [
-    { title: "Stream", cell: (it) => <StreamAtCursor name={nameOf(it)} link={it} /> },
-    ...details,
-    { title: "Cursor", class: "num", cell: cursorText },
-    { title: "Pending", class: "num", cell: backlogText },
-    ...(alarms ? [{ title: "Alarm", cell: alarmText }] : []),
-    { title: "", cell: (it) => it.incarnation && replay(it) },
-  ]
-  return (
-    <>
-      <Table columns={columns} rows={streams} keyOf={(it) => it.path} empty={empty} />
-      <Pager {...page} />
     </>
   )
 }
@@ -167,7 +95,7 @@ export function RetryButton({ bucket, subscription, ...props }: Props & { class?
 
 const text = (value?: string | null) => value && <Name text={value} />
 
-/** `active` is a pool with its leased and stalled streams. */
+/** `active` is a pool with its active streams. */
 function Progress({
   subscription,
   active,
@@ -177,9 +105,10 @@ function Progress({
 }) {
   const { status, last_error, last_response, next_attempt_at } = subscription
   const failing = active?.streams.filter(isFailing) ?? []
+  const first = failing.find((link) => !link.holder) ?? failing[0]
   const nextAttempt = next_attempt_at
     ? time(Date.parse(next_attempt_at))
-    : active && failing.length > 0 && nextAttemptText(active, failing)
+    : first && nextAttemptText(subscription, first)
   const state = {
     State: status,
     Pending: pendingText(subscription),

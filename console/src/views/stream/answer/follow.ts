@@ -1,7 +1,7 @@
 /** Reads an answer, or the current answer of a chat, and keeps it up to date. */
 
 import { resourcePath, type StreamName } from "../../../api/paths"
-import { request, statusOf } from "../../../api/session"
+import { hasCode, request, statusOf } from "../../../api/session"
 import { Source } from "../source"
 import {
   Conversation,
@@ -31,6 +31,9 @@ const UNREADABLE: Record<number, Unreadable> = {
   404: "missing",
   410: "missing",
 }
+
+/** The errors of a request for an answer that was redacted, replaced or deleted. */
+const OUTDATED = ["STREAM_REPLACED", "STREAM_NOT_FOUND", "STREAM_DELETED"]
 
 export interface Joined {
   turns: Turn[]
@@ -128,8 +131,9 @@ export class AnswerFollower {
     return this.#chat?.isAtTail === false || answer?.isAtTail === false
   }
 
+  /** A chat goes on looking at its answer, since a redaction of that does not change the chat. */
   get isOver(): boolean {
-    return (this.#chat?.isClosed ?? true) && (this.#answer?.isOver ?? true)
+    return this.#chat ? this.#chat.isClosed && !this.#answer : (this.#answer?.isOver ?? true)
   }
 
   get joined(): Joined {
@@ -143,13 +147,26 @@ export class AnswerFollower {
     return { turns: conversation.turns(this.#changes), state, answerId: this.#answerId, omitted }
   }
 
-  /** Reads a page of each stream. Returns whether there were new records. */
+  /** Reads a page of each stream. Returns whether there is something new to show. */
   async step(signal: AbortSignal): Promise<boolean> {
     const records = this.#chat ? await this.#followChat(this.#chat, signal) : 0
     const answer = this.#answer
-    const events = answer && !answer.isOver ? await answer.records.next(signal) : []
-    for (const event of events) answer?.conversation.add(event)
-    return records + events.length > 0
+    try {
+      return records + (answer ? await this.#followAnswer(answer, signal) : 0) > 0
+    } catch (error) {
+      if (!answer || !this.#chat || !OUTDATED.some((code) => hasCode(error, code))) throw error
+      this.#answer = undefined
+      await this.#openAnswer(answer.records.source.name, signal)
+      return true
+    }
+  }
+
+  async #followAnswer(answer: Answer, signal: AbortSignal): Promise<number> {
+    // This request fails if the answer is outdated, as a read does.
+    if (answer.isOver && this.#chat) await answer.records.source.info(signal)
+    const events = answer.isOver ? [] : await answer.records.next(signal)
+    for (const event of events) answer.conversation.add(event)
+    return events.length
   }
 
   async #followChat(chat: Records, signal: AbortSignal): Promise<number> {
