@@ -1,4 +1,4 @@
-"""`scripts/begin-version`."""
+"""`scripts/begin-version`, and the record of `scripts/test-release` that it asks for."""
 
 import re
 import shutil
@@ -11,6 +11,11 @@ from pathlib import Path
 ROOT = Path(__file__).resolve().parents[2]
 VERSION = re.search(r'^version = "(.*)"', (ROOT / "Cargo.toml").read_text(), re.MULTILINE)[1]
 NEXT = "99.0.0"
+SCRIPTS = ["scripts/begin-version", "scripts/test-release"]
+#: Stands in for `./test`. It passes only in a clone without builds, unless the commit is broken.
+TEST = """#!/bin/sh
+cd "$(dirname "$0")" && [ "$CI $*" = "1 --release release" ] && [ ! -e target ] && [ ! -e broken ]
+"""
 #: How a manifest, a lock file or a chart gives one of the project's packages today's version.
 OWN_VERSION = re.compile(
     rf'(headwater[\w-]*"?(,|: \{{)?\s+"?version"?(:| =) "|version = "=|appVersion: ")'
@@ -25,10 +30,14 @@ class BeginVersion(unittest.TestCase):
         self.root = Path(self.enterContext(tempfile.TemporaryDirectory()))
         search = ["git", "grep", "-lF", VERSION]
         self.names = subprocess.check_output(search, cwd=ROOT, text=True).splitlines()
-        for name in [*self.names, "scripts/begin-version", "tests/released/previous.txt"]:
+        for name in [*self.names, *SCRIPTS, "tests/released/previous.txt"]:
             (self.root / name).parent.mkdir(parents=True, exist_ok=True)
             shutil.copy(ROOT / name, self.root / name)
         (self.root / "CHANGELOG.md").write_text(f"# Changelog\n\n## {VERSION}\n\nA change.\n")
+        (self.root / "test").write_text(TEST)
+        (self.root / "test").chmod(0o755)
+        (self.root / ".gitignore").write_text("target\n")
+        (self.root / "target").mkdir()
         self.git("init")
         self.commit()
 
@@ -38,15 +47,20 @@ class BeginVersion(unittest.TestCase):
         done = subprocess.run(command, cwd=self.root, check=True, capture_output=True, text=True)
         return done.stdout
 
-    def commit(self):
+    def commit(self, is_tested=True):
         self.git("add", ".")
-        self.git("commit", "-m", "A release")
+        self.git("commit", "--allow-empty", "-m", "A release")
+        if is_tested:
+            self.assertEqual(self.run_release_tests(), 0)
+
+    def run_release_tests(self):
+        return subprocess.run([self.root / "scripts/test-release"], check=False).returncode
 
     def read(self, name):
         return (self.root / name).read_text()
 
-    def begin(self, version):
-        command = [sys.executable, "scripts/begin-version", version]
+    def begin(self, *words):
+        command = [sys.executable, "scripts/begin-version", *words]
         return subprocess.run(command, cwd=self.root, capture_output=True, text=True)
 
     def assert_refused(self, version, message):
@@ -66,6 +80,21 @@ class BeginVersion(unittest.TestCase):
         self.assertIn(f" {VERSION}, {NEXT} |", self.read("docs/versions.md"))
         headings = re.findall(r"^## (.*)", self.read("CHANGELOG.md"), re.MULTILINE)
         self.assertEqual(headings, [NEXT, VERSION])
+        self.assertNotIn("without its", self.read("CHANGELOG.md"))
+
+    def test_the_release_tests_must_have_passed_for_the_last_commit(self):
+        self.commit(is_tested=False)
+        self.assert_refused(NEXT, "test-release has not passed")
+        (self.root / "broken").touch()
+        self.assertEqual(self.run_release_tests(), 1)
+        self.commit(is_tested=False)
+        self.assertEqual(self.run_release_tests(), 1)
+        self.assert_refused(NEXT, "test-release has not passed")
+
+    def test_the_changelog_names_a_release_without_those_tests(self):
+        self.commit(is_tested=False)
+        self.assertEqual(self.begin(NEXT, "--untested").returncode, 0)
+        self.assertIn(f"## {VERSION}\n\nThis version was released", self.read("CHANGELOG.md"))
 
     def test_a_dependency_with_the_same_version_keeps_it(self):
         dependency = f'\n[[package]]\nname = "other"\nversion = "{VERSION}"\n'
