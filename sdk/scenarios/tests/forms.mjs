@@ -6,6 +6,7 @@ import { test } from "node:test"
 import { startServer } from "../../../tests/support/server.mjs"
 import { requireOwnSuccess } from "../../typescript/dist/http/foreign.js"
 import { formOf, routeOf } from "../../typescript/dist/http/forms.js"
+import { DRIVERS } from "./clients.mjs"
 import { startDriver } from "./driver.mjs"
 
 const UNKNOWN = "no web page"
@@ -114,7 +115,7 @@ async function routesOfServer(t) {
 }
 
 test("the packages expect the same form for each route", { timeout: 300_000 }, async (t) => {
-  const drivers = [process.env.PYTHON_DRIVER, process.env.RUST_DRIVER]
+  const drivers = [DRIVERS["python-async"], DRIVERS.rust]
   const packages = [fitsTypeScript, ...drivers.map((command) => fitsInDriver(t, command))]
   const unused = new Set(DIFFERENCES)
   const surprises = []

@@ -1,0 +1,3 @@
+import { runScenarios } from "../clients.mjs"
+
+await runScenarios("rust-async")
