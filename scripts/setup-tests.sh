@@ -9,7 +9,7 @@ cd "$(dirname "$0")/.."
 
 PARTS=(
   azurite conformance deploy editing identity import injection lint minio node openapi outbox
-  providers python reference runtimes site stock
+  providers python reference runtimes site stock wsgi
 )
 
 # vitest 4, which runs the conformance suite, needs it. Debian has it from release 13 on.
@@ -92,7 +92,7 @@ for part; do
       ;;
     minio) conda_packages tests/stores/conda-packages.txt .cache/stores ;;
     node) conda_packages .ci/conda-packages.txt .cache/node ;;
-    outbox) install pypi tests/outbox/requirements.txt .cache/outbox ;;
+    outbox | wsgi) install pypi "tests/$part/requirements.txt" ".cache/$part" ;;
     providers | reference)
       npm_packages "tests/$part"
       install pypi "tests/$part/requirements.txt" ".cache/$part"

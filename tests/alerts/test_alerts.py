@@ -1,7 +1,7 @@
 """The alerts that the binary prints, judged by Prometheus itself: each fires in time, and none does
 while a server has nothing to do.
 
-    HEADWATER_BINARY=target/release/headwater python3 -m unittest discover -s tests/alerts
+    HEADWATER_BINARY=target/release/headwater .venv/bin/pytest tests/alerts
 """
 
 import pathlib

@@ -1,6 +1,6 @@
 """What people see in a browser, and what pages may do there.
 
-    HEADWATER_BINARY=target/release/headwater python3 -m unittest discover -s tests/browsers
+    HEADWATER_BINARY=target/release/headwater .venv/bin/pytest tests/browsers
 """
 
 import http.server

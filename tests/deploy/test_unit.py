@@ -1,7 +1,7 @@
 """The systemd unit, started step by step as systemd.exec(5) describes it: its user, its directory
 on a disk of its own, its credentials and its capabilities.
 
-    HEADWATER_BINARY=target/release/headwater python3 -m unittest discover -s tests/deploy
+    HEADWATER_BINARY=target/release/headwater .venv/bin/pytest tests/deploy
 """
 
 import os

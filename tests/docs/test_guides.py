@@ -12,7 +12,12 @@ import urllib.request
 
 from tests.docs.terminal import DEV, ROOT, Terminal, block, blocks, code_blocks, set_up
 
-PAGES = [f"docs/guides/{name}.md" for name in ("ai-answers", "documents", "events", "react")]
+PAGES = [
+    "docs/guides/ai-answers.md",
+    "docs/guides/documents.md",
+    "docs/guides/events.md",
+    "docs/guides/react.md",
+]
 LOGS = "docs/guides/logs.md"
 SHARING = "docs/guides/sharing.md"
 EXCERPTS = ("ts", "tsx", "python")
@@ -36,8 +41,8 @@ class Guides(Terminal):
         languages = re.findall(r"^```(\w+)", GUIDES, re.M)
         others = [name for name in languages if name not in EXCERPTS]
         program = ["js", "sh", "text"]
-        # recipes.test.mjs and document-recipes.test.mjs in tests/editing run these.
-        recipes = ["js"] * 4
+        # The tests of recipes and of secrets in tests/editing run these.
+        recipes = ["js"] * 7
         # test_workers.py runs these.
         expiry = ["js", "sh"]
         self.assertEqual(others, ["diff", "diff", *program, *recipes, *program, *expiry, "sh"])

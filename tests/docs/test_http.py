@@ -1,6 +1,6 @@
 """The examples of docs/http.md: what `curl` and the browser's code print is what the page shows.
 
-    HEADWATER_BINARY=target/release/headwater tests/support/run tests/docs test_http.
+    HEADWATER_BINARY=target/release/headwater .venv/bin/pytest tests/docs/test_http.py
 
 The `curl` examples run in the order of the page. TypeScript is run as the JavaScript that it is.
 """

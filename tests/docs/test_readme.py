@@ -1,6 +1,6 @@
 """The commands of the README, typed as they stand there.
 
-    HEADWATER_BINARY=target/release/headwater python3 -m unittest discover -s tests/docs
+    HEADWATER_BINARY=target/release/headwater .venv/bin/pytest tests/docs
 
 How long a newcomer waits is measured and printed; no time is demanded.
 """

@@ -1,6 +1,6 @@
 """A client that openapi-python-client generates with its default settings uses a server.
 
-    HEADWATER_BINARY=target/release/headwater .venv/bin/python -m unittest discover -s tests/openapi
+    HEADWATER_BINARY=target/release/headwater .venv/bin/pytest tests/openapi
 """
 
 import importlib

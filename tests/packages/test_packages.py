@@ -1,7 +1,7 @@
 """Each package, installed without a network and used as docs/install.md says.
 
-    HEADWATER_BINARY=target/release/headwater python3 -m unittest discover -s tests/packages
-    HEADWATER_DIST=dist python3 -m unittest discover -s tests/packages
+    HEADWATER_BINARY=target/release/headwater .venv/bin/pytest tests/packages
+    HEADWATER_DIST=dist .venv/bin/pytest tests/packages
 
 The first packs that binary, the second tests finished packages.
 """

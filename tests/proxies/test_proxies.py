@@ -1,6 +1,6 @@
 """Behind the proxies that docs/proxies.md has a block for; each runs as it stands there.
 
-    HEADWATER_BINARY=target/release/headwater python3 -m unittest discover -s tests/proxies
+    HEADWATER_BINARY=target/release/headwater .venv/bin/pytest tests/proxies
 
 All of it is in a network of its own, where the ports of the blocks are free. Only the folder of the
 certificates is another one.

@@ -6,6 +6,7 @@ import { delimiter, resolve } from "node:path"
  * @typedef {object} Mode
  * @property {boolean} isRelease The Rust tests link the libraries of the release build.
  * @property {boolean} isQuick Long seeded runs have fewer rounds.
+ * @property {boolean} [hasDefault] The run has the group `default`, whose tests no step repeats.
  * @property {boolean} isIncremental The compiler keeps its state for the next run.
  * @property {string} [binary] The binary that the caller has given.
  */
@@ -16,6 +17,9 @@ const TARGET = resolve(process.env.CARGO_TARGET_DIR || "target")
 /** The least processor time for a build that no edit follows. */
 const ONE_BUILD = { CARGO_INCREMENTAL: "0", CARGO_PROFILE_DEV_CODEGEN_UNITS: "1" }
 
+/** With these flags, Cargo lints the crates of the workspace while it compiles them. */
+export const LINTS = ["--config", "tests/unit/lints.toml"]
+
 /** @param {string} word */
 const quoted = (word) => `'${word.replaceAll("'", "'\\''")}'`
 
@@ -24,6 +28,7 @@ function cargoFlags({ isRelease }) {
   // One set of features, so that no crate is compiled twice. The release build has no traces.
   // The only default feature is the Rust package's aws-lc, which takes minutes to compile.
   const flags = ["--workspace", "--no-default-features", "--features", "headwater/otel", "--locked"]
+  flags.push(...LINTS)
   if (!isRelease) return flags
   // The programs get another folder, so that they do not replace the release binary.
   const folders = ["--config", `build.build-dir='${TARGET}'`, "--target-dir", `${TARGET}/tests`]
@@ -44,6 +49,7 @@ export function environment(mode, isOptimised) {
     PACKAGE_NODE: "node",
     ...process.env,
     ...(mode.isQuick ? { QUICK: "1" } : {}),
+    TEST_HAS_DEFAULT: mode.hasDefault ? "1" : undefined,
     HEADWATER_BINARY: mode.binary ?? `${TARGET}/${isOptimised ? "release" : "debug"}/headwater`,
     TEST_TARGET: TARGET,
     // The programs that `compile` builds.

@@ -41,8 +41,7 @@ export function commandsOf({ programs = [], run }, env) {
 function priorityOf({ load, group }) {
   // Beside other programs, a low priority gets almost no time, and `./test` would not end.
   if (group === "default") return []
-  if (load === "spare" && process.platform === "linux") return ["chrt", "--idle", "0"]
-  return load === "spare" || load === "background" ? ["nice", "-n", "19"] : []
+  return load === "background" ? ["nice", "-n", "19"] : []
 }
 
 /**

@@ -83,6 +83,8 @@ test("a skip fails the run only in CI", () => {
     "SKIPPED: b is not installed",
     "test_a (a.A.test_a) ... skipped 'needs root'",
     "OK (skipped=1)",
+    "SKIPPED [1] tests/a/test_a.py:9: needs root",
+    "SUBSKIPPED(a='1') [1] tests/a/test_a.py:9: needs root",
     "ℹ skipped 2",
     "# todo 1",
   ]

@@ -3,7 +3,7 @@
 import { existsSync, mkdtempSync, rmSync } from "node:fs"
 import { tmpdir } from "node:os"
 import { join, resolve } from "node:path"
-import { affectedSteps, changedFiles, isCommit } from "./changes.mjs"
+import { affectedSteps, changedFiles, isCommit, readSources } from "./changes.mjs"
 import { environment } from "./environment.mjs"
 import { execute } from "./execute.mjs"
 import { plan, schedule } from "./plan.mjs"
@@ -11,18 +11,19 @@ import { progressLine, report, startLine, statusLine } from "./report.mjs"
 import { ALL, DEFAULT, QUICK, STEPS, THOROUGH } from "./steps.mjs"
 
 /**
+ * @import { Causes } from "./changes.mjs"
  * @import { Mode } from "./environment.mjs"
  * @import { Job } from "./plan.mjs"
  * @import { Result } from "./report.mjs"
  * @import { Step } from "./steps.mjs"
  *
- * @typedef {{ steps: Step[], mode: Mode, causes?: Map<string, string[]> }} Choice
+ * @typedef {{ steps: Step[], mode: Mode, causes?: Map<string, Causes> }} Choice
  */
 
 const USAGE = `usage:
   ./test                   the group \`default\`, on the quick start's build; needs Rust, a C compiler and Node
   ./test quick [COMMIT]    a first verdict on the difference to main, or to COMMIT, in three minutes
-  ./test changed [COMMIT]  each step that the folders of this difference can affect
+  ./test changed [COMMIT]  each step that reads a file of this difference
   ./test NAME...           these steps or groups, and what they need
   ./test all               each test outside the group \`release\`, on the release build
 
@@ -75,8 +76,9 @@ function givenBinary() {
   return existsSync(path) ? resolve(path) : refuse(`HEADWATER_BINARY names no file: ${path}`)
 }
 
-/** @param {string[]} files */
-function explain([first, ...others]) {
+/** @param {Causes} causes */
+function explain({ files, readers }) {
+  const [first, ...others] = [...files, ...readers.map((file) => `its reader ${file}`)]
   return others.length > 0 ? `${first}, and ${others.length} more` : first
 }
 
@@ -87,11 +89,9 @@ function explain([first, ...others]) {
  */
 function chooseChanged(candidates, bases) {
   const base = bases.find(isCommit) ?? refuse(`git knows no commit ${bases.join(" or ")}`)
-  const affected = [...affectedSteps(candidates, changedFiles(base))]
+  const affected = [...affectedSteps(candidates, changedFiles(base), readSources())]
   const steps = affected.map(([step]) => step)
-  const seconds = steps.reduce((sum, step) => sum + step.seconds, 0)
-  const time = `CPU about ${seconds} s, without builds`
-  console.log(`The difference to ${base} selects ${steps.length} steps (${time}).`)
+  console.log(`The difference to ${base} selects ${steps.length} steps, or parts of them.`)
   for (const [{ name }, causes] of affected) console.log(`  ${name}: ${explain(causes)}`)
   console.log()
   return {
@@ -114,8 +114,8 @@ function choose(names, isRelease) {
     return { steps: DEFAULT, mode }
   }
   if (first === "all") {
-    const mode = { isRelease: true, isQuick: false, isIncremental: false }
-    return { steps: [...ALL, ...rest.flatMap(stepsNamed)], mode }
+    const mode = { isRelease: true, isQuick: true, isIncremental: false, hasDefault: true }
+    return { steps: [...DEFAULT, ...ALL, ...rest.flatMap(stepsNamed)], mode }
   }
   const mode = { isRelease, isQuick: false, isIncremental: !isRelease, binary: givenBinary() }
   if (first !== "changed" && first !== "quick") return { steps: names.flatMap(stepsNamed), mode }

@@ -16,7 +16,7 @@ export const SLOTS = 6
 /** A step with this much processor time takes one more slot, since it runs more processes. */
 const SECONDS_OF_FURTHER_SLOTS = [60, 180, 300]
 
-const START_ORDER = ["spare", "preparation", "background", "quiet", "long", "usual", "alone"]
+const START_ORDER = ["preparation", "background", "quiet", "long", "usual", "alone"]
 
 /**
  * The chosen steps and all that they need, in the order of the table.
@@ -57,7 +57,7 @@ function needsOf({ needs = [] }, { isRelease, hasBinary }) {
  */
 function excludes(job, other) {
   if (job.load === "alone") return true
-  if (job.load === "quiet" && other.load !== "background" && other.load !== "spare") return true
+  if (job.load === "quiet" && other.load !== "background") return true
   const folders = [...(other.reads ?? []), ...(other.writes ?? [])]
   return (job.writes ?? []).some((folder) => folders.includes(folder))
 }
@@ -67,7 +67,6 @@ const cost = ({ seconds }) => seconds
 
 /** @param {Job} job */
 export function slotsOf(job) {
-  if (job.load === "spare") return 0
   if (job.load === "quiet") return 1
   // Beside more than one short step, it would get no processor time, and others wait for it.
   if (job.load === "background") return SLOTS - 1

@@ -52,8 +52,20 @@ test("the conformance suite of ./test does not wait for the build of the tests",
 })
 
 test("a step installs only what it needs", () => {
-  assert.deepEqual(planned(["site"], DEBUG), ["site"])
-  assert.deepEqual(planned(["aged"], DEBUG), ["build", "minio", "aged"])
+  assert.deepEqual(planned(["site"], DEBUG), ["python_libraries", "site"])
+  assert.deepEqual(planned(["aged"], DEBUG), ["build", "python_libraries", "minio", "aged"])
+  for (const job of STEPS.filter((step) => / \.venv\/|^\.venv\//m.test(commandsOf(step, {})))) {
+    if (job.group !== "quick") assert.ok(job.needs.includes("python_libraries"), job.name)
+  }
+})
+
+test("./test all has the group default, and CI runs that group by the README's command", () => {
+  const all = (...words) =>
+    execFileSync("./test", ["all", "--plan", ...words], { encoding: "utf8" })
+  assert.match(all(), /^default_rust$/m)
+  assert.doesNotMatch(all("--without=default"), /^(default|trial)_/m)
+  assert.match(readFileSync("README.md", "utf8"), /^\.\/test +#/m)
+  assert.match(readFileSync(".ci/run", "utf8"), /^\.\/test 2>&1 /m)
 })
 
 test("the help has the processor time of each step", () => {
@@ -94,7 +106,7 @@ test("./test all runs each step once, after its needs, and beside no step that d
       for (const [one, other] of pairs) {
         const pair = `${one.name} beside ${other.name}`
         assert.ok(one.load !== "alone" && !only.includes(one), pair)
-        assert.ok(one.load !== "quiet" || ["background", "spare"].includes(other.load), pair)
+        assert.ok(one.load !== "quiet" || other.load === "background", pair)
         const used = [...(other.reads ?? []), ...(other.writes ?? [])]
         assert.ok(!one.writes?.some((folder) => used.includes(folder)), pair)
       }
@@ -105,12 +117,12 @@ test("./test all runs each step once, after its needs, and beside no step that d
 test("the quiet steps use the time in which the Rust tests compile", async () => {
   const jobs = plan(STEPS, named("sdk_python", "conformance", "cache", "unit"), RELEASE)
   const order = namesOf((await rehearse(jobs, 1)).map(({ job }) => job))
-  assert.deepEqual(order.slice(3, 6), ["compile", "conformance", "cache"])
+  assert.deepEqual(order.slice(5, 7), ["conformance", "cache"])
+  assert.ok(order.indexOf("compile") < 5)
 })
 
-test("Clippy starts first, and the longest tests start when the Rust tests are compiled", async () => {
+test("the longest tests start when the Rust tests are compiled", async () => {
   const starts = await rehearse(plan(STEPS, ALL, RELEASE), 1)
-  assert.equal(starts[0].job.name, "clippy")
   for (const { job, after } of starts.filter(({ job }) => ["cluster", "unit"].includes(job.name))) {
     assert.ok(after.has("compile"), job.name)
   }

@@ -20,7 +20,8 @@
  */
 
 /** How our scripts and pytest, unittest and Node report a skip. */
-const SKIP = /^(\*\*\* )?SKIPPED|(^|\.\.\. )skipped .|^OK \(.*skipped=|^[#ℹ] (skipped|todo) [1-9]/
+const SKIP =
+  /^(\*\*\* |SUB)?SKIPPED|(^|\.\.\. )skipped .|^OK \(.*skipped=|^[#ℹ] (skipped|todo) [1-9]/
 /** The Rust tests that are ignored on systems other than Linux. Nothing can be installed for them. */
 const NEEDS_LINUX = /\.\.\. ignored, needs (\/|the address|Linux)/
 /** The last line of a Rust test binary, and of the conformance suite for one surface. */
@@ -102,11 +103,14 @@ function verdict({ results, notRun, seconds, isCI, isLinux, countsTests }, skips
 
 /** @param {Run} run */
 export function report(run) {
-  const passed = run.results.filter((it) => !it.failure).map((it) => `${it.name} ${took(it)}`)
+  const passed = run.results
+    .filter((it) => !it.failure)
+    .sort((a, b) => b.processorSeconds - a.processorSeconds)
+    .map((it) => `${it.name} ${took(it)}`)
   const skips = run.results.flatMap(skipsOf)
   const { hasPassed, text } = verdict(run, skips)
   const paragraphs = [
-    ...(passed.length > 0 ? [`Passed: ${passed.join(", ")}`] : []),
+    ...(passed.length > 0 ? [`Passed, the slowest first: ${passed.join(", ")}`] : []),
     ...(skips.length > 0 ? [["Skipped:", ...skips].join("\n")] : []),
     ...run.results.filter((it) => it.failure).map(endOf),
     text,

@@ -1,24 +1,27 @@
 // The steps of `./test`. To add one, add a row to a group. The help, the order, `./test changed`
-// and the jobs of the GitHub workflow follow from this table.
+// and the jobs of the GitHub workflow follow from this table. `./test changed` always runs a new
+// step, until inputs.mjs lists what it reads.
 
-import { clientsOf, topicsOf } from "./narrow.mjs"
+import { LINTS } from "./environment.mjs"
+import { clientsOf, cratesOf, testsIn, topicsOf, typescriptTestsOf } from "./narrow.mjs"
 
 /**
+ * @import { Causes } from "./changes.mjs"
+ *
  * @typedef {object} Row
  * @property {string} purpose
  * @property {number} seconds The usual processor time on a Xeon at 2 GHz, in `.ci/run` if that has
  *   the step. Longer steps start earlier.
  * @property {string | string[]} run Lines of Bash. `$WORKSPACE` stands for the flags of the Cargo
- *   build in use. The file `step` defines `unittest` and `need_history`.
+ *   build in use. The file `step` defines `need_history`.
  * @property {string[]} [needs] The steps that must pass first. `debug` gives the step any binary in
  *   `$HEADWATER_BINARY`, and `build` an optimised one.
  * @property {string[]} [programs] If one of them is missing, the step is skipped.
- * @property {(files: string[]) => string[]} [narrow] Turns the changed files into the arguments
+ * @property {(causes: Causes) => string[]} [narrow] Turns the changed files into the arguments
  *   `"$@"` of `run`, with which `./test changed` and `./test quick` run only a part of the step.
- * @property {"spare" | "background" | "quiet" | "long" | "alone"} [load] A `background` step has a
- *   low priority, except in the group `default`. A `spare` one starts first, and gets only the time
- *   that all others leave. Only these run beside a `quiet` step, and none beside one that runs
- *   `alone`. A `long` step starts early, whatever its `seconds`.
+ * @property {"background" | "quiet" | "long" | "alone"} [load] A `background` step has a low
+ *   priority, except in the group `default`. Only these run beside a `quiet` step, and none beside
+ *   one that runs `alone`. A `long` step starts early, whatever its `seconds`.
  * @property {string[]} [writes] No other step reads or writes these folders at the same time.
  * @property {string[]} [reads]
  *
@@ -29,7 +32,12 @@ const AGENT_FAULTS = "tests/stores/run minio node --test tests/agents/faults.tes
 const MINIO = ".cache/stores/bin/minio"
 /** What a step reads if it calls Cargo. */
 const CARGO = ["target"]
-const UNOPTIMISED_TESTS = '[ -n "$RUSTC_WRAPPER" ] || export RUSTC_WRAPPER=$PWD/tests/unit/rustc'
+const PYTEST = ".venv/bin/pytest"
+const PARALLEL = `${PYTEST} -n 4 --dist loadgroup`
+/** A worker of xdist has threads, and so can get a network of its own only as root. */
+const IN_OWN_NETWORKS = process.getuid?.() === 0 ? PARALLEL : PYTEST
+/** The tests in `tests/docs` that have steps of their own. */
+const OTHER_PAGES = ["contributing", "guides", "site"].map((name) => `tests/docs/test_${name}.py`)
 /** Playwright's default browser. It takes a quarter less processor time than the whole Chromium. */
 const HEADLESS_SHELL = '[ -n "$CHROMIUM" ] || export CHROMIUM=$(command -v chromium-headless-shell)'
 const RUST_TESTS = "HEADWATER_BINARY=$TEST_PROGRAMS/headwater node tests/unit/run.mjs $WORKSPACE"
@@ -53,7 +61,7 @@ const GROUPS = {
     build: {
       purpose: "builds the release binary",
       seconds: 980,
-      run: "cargo build --release --locked --bin headwater",
+      run: `cargo build --release --locked --bin headwater ${LINTS.join(" ")}`,
       writes: ["target"],
     },
     debug: {
@@ -72,7 +80,7 @@ const GROUPS = {
     compile: {
       purpose: "builds the Rust tests",
       seconds: 720,
-      run: [UNOPTIMISED_TESTS, "cargo test $WORKSPACE --no-run"],
+      run: "cargo test $WORKSPACE --no-run",
       needs: ["debug"],
       load: "background",
       writes: ["target"],
@@ -176,9 +184,9 @@ const GROUPS = {
     quick_rust: {
       purpose: "the tests of each changed crate; of the slowest, those named after a changed file",
       seconds: 60,
-      run: [UNOPTIMISED_TESTS, `${RUST_TESTS} --own -- "$@"`],
+      run: `${RUST_TESTS} --own -- "$@"`,
       needs: ["debug"],
-      narrow: (files) => files,
+      narrow: ({ files }) => files,
       writes: ["target"],
     },
     quick_conformance: {
@@ -222,14 +230,12 @@ const GROUPS = {
       run: "cargo fmt --check",
     },
     clippy: {
-      purpose: "Clippy has no warning",
-      seconds: 600,
-      // With its own folder, no other call of Cargo waits for it.
-      run: [
-        "cargo clippy --workspace --no-default-features --features headwater/otel \\",
-        '  --locked --all-targets --target-dir "$TEST_TARGET/clippy" -- -D warnings',
-      ],
-      load: "spare",
+      purpose: "Clippy and the compiler have had no warning while the Rust tests were built",
+      seconds: 1,
+      // Cargo repeats the warnings of the crates that are up to date.
+      run: "cargo test --quiet $WORKSPACE --no-run 2>&1 | awk '{ print } END { exit (NR > 0) }'",
+      needs: ["compile"],
+      reads: CARGO,
     },
     lint: {
       purpose: "the scripts and the GitHub workflow pass their linters and type checks",
@@ -254,12 +260,14 @@ const GROUPS = {
     support: {
       purpose: "a test fails if its server has logged a panic",
       seconds: 1,
-      run: "unittest tests/support",
+      run: `${PYTEST} tests/support`,
+      needs: ["python_libraries"],
     },
     bench: {
       purpose: "the benchmark harness works; measures nothing",
       seconds: 1,
-      run: "unittest bench/tests",
+      run: `${PYTEST} -c tests/pytest.ini bench/tests`,
+      needs: ["python_libraries"],
     },
   },
 
@@ -267,15 +275,20 @@ const GROUPS = {
     conformance: {
       purpose: "the public conformance suite passes, even with the settings that change reads",
       seconds: 50,
-      run: [CONFORMANCE, `${CONFORMANCE} --settings`],
+      run: [
+        `[ -n "$TEST_HAS_DEFAULT" ] || ${CONFORMANCE} --surface base`,
+        `${CONFORMANCE} --surface ds`,
+        `${CONFORMANCE} --surface root`,
+        `${CONFORMANCE} --settings`,
+      ],
       needs: ["debug", "suite"],
       load: "quiet",
     },
     standbys: {
       purpose: "the suite passes on three nodes; its TTL tests allow for 500 ms",
       seconds: 24,
-      run: "tests/stores/run minio python3 -m unittest discover -v -s tests/cluster -p conformance.py",
-      needs: ["build", "suite", "minio"],
+      run: `tests/stores/run minio ${PYTEST} tests/cluster/conformance.py`,
+      needs: ["build", "suite", "minio", "python_libraries"],
       programs: [MINIO],
       load: "quiet",
     },
@@ -289,44 +302,37 @@ const GROUPS = {
     cache: {
       purpose: "a caching nginx serves no stale or foreign data",
       seconds: 2,
-      run: "unittest tests/cache",
-      needs: ["debug"],
+      run: `${PYTEST} tests/cache`,
+      needs: ["debug", "python_libraries"],
       load: "quiet",
     },
     browsers: {
       purpose: "in browsers, stored content runs no script, and a page survives being offline",
       seconds: 30,
-      run: "tests/support/run tests/browsers",
-      needs: ["debug", "minio", "typescript_package"],
+      run: `${IN_OWN_NETWORKS} tests/browsers`,
+      needs: ["debug", "minio", "typescript_package", "python_libraries"],
       programs: [MINIO],
       load: "quiet",
     },
     machine: {
       purpose: "the server copes with full and removed disks, clock jumps and low memory",
       seconds: 35,
-      run: "tests/support/run tests/machine",
-      needs: ["build"],
+      run: `${PARALLEL} tests/machine`,
+      needs: ["build", "python_libraries"],
       load: "quiet",
-    },
-    aged: {
-      purpose: "each operation works on a store that is a year old, on a disk and on MinIO",
-      seconds: 44,
-      run: "unittest tests/aged",
-      needs: ["build", "minio"],
-      programs: ["faketime", MINIO],
     },
     syscalls: {
       purpose: "a response follows its sync, even if system calls fail",
       seconds: 8,
-      run: "unittest tests/syscalls",
-      needs: ["debug"],
+      run: `${PYTEST} tests/syscalls`,
+      needs: ["debug", "python_libraries"],
       load: "quiet",
     },
     neighbours: {
       purpose: "the load of one customer does not slow another",
       seconds: 8,
-      run: "unittest tests/machine -p neighbours.py",
-      needs: ["build"],
+      run: `${PYTEST} tests/machine/neighbours.py`,
+      needs: ["build", "python_libraries"],
       load: "alone",
     },
   },
@@ -335,8 +341,9 @@ const GROUPS = {
     sdk_typescript: {
       purpose: "the tests of the TypeScript package",
       seconds: 240,
-      run: "sdk/typescript/test",
+      run: 'sdk/typescript/test "$@"',
       needs: ["debug", "typescript_package", "python_package"],
+      narrow: typescriptTestsOf,
       reads: ["sdk/typescript"],
     },
     mocks: {
@@ -359,13 +366,6 @@ const GROUPS = {
   },
 
   applications: {
-    state_bench: {
-      purpose: "the benchmark of event sourcing works; measures nothing",
-      seconds: 10,
-      run: "bench/state/test",
-      needs: ["debug", "typescript_package", "python_package"],
-      reads: ["sdk/python", "sdk/typescript"],
-    },
     runtimes: {
       purpose: "the TypeScript package works on each runtime that its README names",
       seconds: 70,
@@ -401,6 +401,13 @@ const GROUPS = {
       ],
       needs: ["debug", "editors", "typescript_package", "python_libraries"],
       reads: ["sdk/typescript", "sdk/python"],
+    },
+    document_secrets: {
+      purpose: "a secret leaves a Yjs or Loro document whose editors stay open, also in Chromium",
+      seconds: 12,
+      run: [HEADLESS_SHELL, "node --test tests/editing/secrets.test.mjs"],
+      needs: ["debug", "editors", "typescript_package"],
+      reads: ["sdk/typescript"],
     },
     streamdb: {
       purpose: "StreamDB starts from a snapshot, and equals a full replay in Node and Chromium",
@@ -446,8 +453,8 @@ const GROUPS = {
     guides: {
       purpose: "the code in the guides is that of the examples, and these start",
       seconds: 3,
-      run: "tests/support/run tests/docs test_guides.",
-      needs: ["debug", "examples"],
+      run: `${IN_OWN_NETWORKS} tests/docs/test_guides.py`,
+      needs: ["debug", "examples", "python_libraries"],
       reads: ["examples"],
     },
     console: {
@@ -480,22 +487,24 @@ const GROUPS = {
       purpose: "replicas, standbys and erasure work on an object store that fails",
       seconds: 390,
       run: [
-        "tests/stores/run minio tests/support/run --jobs 8 tests/cluster",
+        `tests/stores/run minio ${PYTEST} -n 8 --dist loadgroup "\${@:-tests/cluster}"`,
+        "[ $# -eq 0 ] || exit 0",
         `tests/stores/run minio ${TORTURE} --durable-in s3://headwater --rounds 8 \\`,
         "  --round-ms 100..400 --takeover-after 1s",
         `tests/stores/run minio ${TORTURE} --durable-in s3://headwater --split --rounds 3 \\`,
         "  --round-ms 100..400 --takeover-after 1s --think-time 10ms",
       ],
       needs: ["build", "minio", "helm", "python_libraries"],
+      narrow: testsIn("tests/cluster/"),
       programs: [MINIO],
     },
     split: {
       purpose: "a split keeps the state of its buckets on three stores, and clients lose nothing",
       seconds: 74,
       run: [
-        "tests/stores/run minio tests/support/run tests/split",
-        "tests/stores/run azurite tests/support/run tests/split test_state.",
-        "tests/stores/run google tests/support/run tests/split test_state.",
+        `tests/stores/run minio ${PARALLEL} tests/split`,
+        `tests/stores/run azurite ${PARALLEL} tests/split/test_state.py`,
+        `tests/stores/run google ${PARALLEL} tests/split/test_state.py`,
       ],
       needs: [
         "debug",
@@ -521,7 +530,7 @@ const GROUPS = {
         // Azurite has one thread, so the requests of one test would delay those of the others.
         `tests/stores/run azurite ${IGNORED_TESTS} --test-threads 1 contract::`,
         `tests/stores/run google ${IGNORED_TESTS} contract::copies`,
-        "tests/stores/run minio python3 -m unittest discover -v -s tests/stores",
+        `tests/stores/run minio ${PYTEST} tests/stores`,
       ],
       needs: ["debug", "compile", "minio", "azurite", "python_libraries"],
       programs: [MINIO],
@@ -531,11 +540,11 @@ const GROUPS = {
 
   rust: {
     unit: {
-      purpose: "the Rust tests; QUICK=1 shortens the longest",
-      seconds: 770,
-      run: `${RUST_TESTS} -- "$@"`,
+      purpose: "the Rust tests; in `all`, those that the group `default` lacks",
+      seconds: 240,
+      run: `${RUST_TESTS} \${TEST_HAS_DEFAULT:+--beyond-default} -- "$@"`,
       needs: ["compile"],
-      narrow: (files) => files,
+      narrow: cratesOf,
       reads: CARGO,
     },
     programs: {
@@ -549,8 +558,8 @@ const GROUPS = {
     },
     torture: {
       purpose: "kill -9 loses no acknowledged message",
-      seconds: 61,
-      run: `${TORTURE} --rounds 60 --round-ms 200..900`,
+      seconds: 10,
+      run: `${TORTURE} --rounds 10 --round-ms 200..900`,
       needs: ["debug"],
     },
   },
@@ -559,15 +568,16 @@ const GROUPS = {
     stored_data: {
       purpose: "the directories, backups and stores of each release open, and new ones can be kept",
       seconds: 40,
-      run: "tests/stores/run minio tests/support/run tests/released test_stored_data. test_freeze.",
-      needs: ["debug", "minio", "typescript_package", "python_package"],
+      run: `tests/stores/run minio ${PARALLEL} tests/released/test_stored_data.py tests/released/test_freeze.py`,
+      needs: ["debug", "minio", "typescript_package", "python_package", "python_libraries"],
       programs: [MINIO],
       reads: ["sdk/python", "sdk/typescript"],
     },
     begin_version: {
       purpose: "scripts/begin-version sets the next version in each file",
       seconds: 2,
-      run: "unittest tests/released -p test_begin_version.py",
+      run: `${PYTEST} tests/released/test_begin_version.py`,
+      needs: ["python_libraries"],
     },
   },
 
@@ -575,13 +585,13 @@ const GROUPS = {
     deploy: {
       purpose: "the deployment files work, without a container engine or a running systemd",
       seconds: 10,
-      run: "unittest tests/deploy",
+      run: `${PYTEST} tests/deploy`,
       needs: ["debug", "helm", "python_libraries"],
     },
     python: {
       purpose: "the official Python client works",
       seconds: 11,
-      run: ".venv/bin/python -m pytest -q -rs -p no:cacheprovider tests/python",
+      run: `${PYTEST} tests/python`,
       needs: ["debug", "python_libraries"],
     },
     https: {
@@ -594,10 +604,17 @@ const GROUPS = {
       purpose: "webhooks pass TLS and a proxy, and 1,000 recover through each package's receiver",
       seconds: 69,
       run: [
-        "unittest tests/webhooks",
+        `${PYTEST} tests/webhooks`,
         "tests/stores/run minio node --test --test-reporter=spec tests/webhooks/*.test.mjs",
       ],
-      needs: ["debug", "compile", "minio", "typescript_package", "python_package"],
+      needs: [
+        "debug",
+        "compile",
+        "minio",
+        "typescript_package",
+        "python_package",
+        "python_libraries",
+      ],
       programs: [MINIO],
       load: "long",
       reads: ["sdk/python", "sdk/typescript"],
@@ -606,15 +623,15 @@ const GROUPS = {
       purpose:
         "the reference server answers alike; streams are copied from it and a mock of Ursula",
       seconds: 14,
-      run: ["node --test tests/import/*.test.mjs", "unittest tests/import"],
-      needs: ["debug", "reference_server"],
+      run: ["node --test tests/import/*.test.mjs", `${PYTEST} tests/import`],
+      needs: ["debug", "reference_server", "python_libraries"],
     },
     injection: {
       purpose: "stored content forges no events or parts, and SSE libraries resume after a cut",
       seconds: 14,
       run: [
         "scripts/setup-tests.sh injection",
-        ".venv/bin/python -m unittest discover -v -s tests/injection",
+        `${PYTEST} tests/injection`,
         "node --test tests/injection/cut-events.test.mjs",
       ],
       needs: ["debug", "python_libraries"],
@@ -624,24 +641,21 @@ const GROUPS = {
       seconds: 11,
       run: [
         "scripts/setup-tests.sh identity",
-        "unittest tests/identity",
+        `${PYTEST} tests/identity`,
         "node --test tests/identity/sign-in.test.mjs",
       ],
-      needs: ["debug"],
+      needs: ["debug", "python_libraries"],
     },
     tls: {
       purpose: "new certificates and stalled handshakes keep no client out",
       seconds: 5,
-      run: `tests/support/run --skip ${TLS_SCAN} tests/tls`,
-      needs: ["debug"],
+      run: `${PARALLEL} tests/tls -k 'not ${TLS_SCAN}'`,
+      needs: ["debug", "python_libraries"],
     },
     openapi: {
       purpose: "request bodies, a generated client and the console's types match OpenAPI",
       seconds: 16,
-      run: [
-        "scripts/setup-tests.sh openapi",
-        ".venv/bin/python -m unittest discover -v -s tests/openapi",
-      ],
+      run: ["scripts/setup-tests.sh openapi", `${PYTEST} tests/openapi`],
       needs: ["debug", "python_libraries"],
     },
   },
@@ -650,25 +664,14 @@ const GROUPS = {
     site: {
       purpose: "the pages build into a site, whose links and search work",
       seconds: 4,
-      run: ["scripts/setup-tests.sh site", "tests/support/run tests/docs test_site."],
-    },
-    api_reference: {
-      purpose: "each public member of a package has a comment, and its types can be imported",
-      seconds: 20,
-      run: [
-        "scripts/setup-tests.sh reference",
-        "tests/support/run tests/reference test_reference.Packages",
-      ],
-      needs: ["typescript_package"],
-      reads: ["sdk/typescript"],
+      run: ["scripts/setup-tests.sh site", `${PYTEST} tests/docs/test_site.py`],
+      needs: ["python_libraries"],
     },
     docs: {
       purpose: "the commands in the pages work",
       seconds: 78,
-      run: [
-        "tests/support/run --skip test_contributing. --skip test_guides. --skip test_site. \\",
-        "  tests/docs",
-      ],
+      run: `${IN_OWN_NETWORKS} --ignore ${OTHER_PAGES.join(" --ignore ")} "\${@:-tests/docs}"`,
+      narrow: testsIn("tests/docs/", OTHER_PAGES),
       needs: [
         "debug",
         "suite",
@@ -680,8 +683,52 @@ const GROUPS = {
     },
   },
 
-  // Slow checks of an environment or of the previous release, which few changes can break.
+  // Slow checks, which few changes can break. scripts/test-release runs them.
   release: {
+    all_seeds: {
+      purpose: "the Rust tests on the release build, with all seeds and all injected bugs",
+      seconds: 770,
+      run: ["unset QUICK", RUST_TESTS],
+      needs: ["compile"],
+      reads: CARGO,
+    },
+    blocking_scenarios: {
+      purpose: "the blocking clients of Python and Rust pass all scenarios",
+      seconds: 120,
+      run: ["unset QUICK", "sdk/scenarios/test python rust"],
+      needs: ["debug", "compile", "typescript_package", "python_package"],
+      reads: ["sdk/typescript"],
+    },
+    long_torture: {
+      purpose: "50 further rounds of kill -9 lose no acknowledged message",
+      seconds: 51,
+      run: `${TORTURE} --rounds 50 --round-ms 200..900`,
+      needs: ["debug"],
+    },
+    aged: {
+      purpose: "each operation works on a store that is a year old, on a disk and on MinIO",
+      seconds: 44,
+      run: `${PYTEST} tests/aged`,
+      needs: ["build", "minio", "python_libraries"],
+      programs: ["faketime", MINIO],
+    },
+    state_bench: {
+      purpose: "the benchmark of event sourcing works; measures nothing",
+      seconds: 10,
+      run: "bench/state/test",
+      needs: ["debug", "typescript_package", "python_package"],
+      reads: ["sdk/python", "sdk/typescript"],
+    },
+    api_reference: {
+      purpose: "each public member of a package has a comment, and its types can be imported",
+      seconds: 20,
+      run: [
+        "scripts/setup-tests.sh reference",
+        `${PARALLEL} tests/reference/test_reference.py::Packages`,
+      ],
+      needs: ["typescript_package", "python_libraries"],
+      reads: ["sdk/typescript"],
+    },
     macos: {
       purpose: "all Rust code type-checks for macOS",
       seconds: 290,
@@ -691,8 +738,8 @@ const GROUPS = {
     trial: {
       purpose: "the README's first build passes the suite, and says that it is not optimised",
       seconds: 70,
-      run: [TRIAL_BINARY, "unittest tests/docs -p trial.py", CONFORMANCE],
-      needs: ["trial_build", "suite"],
+      run: [TRIAL_BINARY, `${PYTEST} tests/docs/trial.py`, CONFORMANCE],
+      needs: ["trial_build", "suite", "python_libraries"],
       load: "quiet",
     },
     portable: {
@@ -733,7 +780,7 @@ const GROUPS = {
         "cargo package --quiet --workspace --locked --no-verify --allow-dirty \\",
         "  --exclude headwater-fuzz --exclude headwater-model --exclude headwater-sim \\",
         "  --exclude wallet",
-        "unittest tests/packages",
+        `${PYTEST} tests/packages`,
       ],
       needs: [
         "build",
@@ -750,7 +797,7 @@ const GROUPS = {
       purpose: "the deployment files work in Docker, Podman, Compose, systemd and Kubernetes",
       seconds: 450,
       run: ["need_history", "tests/engines/run"],
-      needs: ["build"],
+      needs: ["build", "python_libraries"],
       load: "quiet",
       reads: CARGO,
     },
@@ -778,8 +825,8 @@ const GROUPS = {
     api_site: {
       purpose: "the site has the references of TypeDoc, pdoc and rustdoc",
       seconds: 120,
-      run: "tests/support/run --skip test_reference.Packages tests/reference",
-      needs: ["site", "api_reference"],
+      run: `${PARALLEL} tests/reference --deselect reference/test_reference.py::Packages`,
+      needs: ["site", "api_reference", "python_libraries"],
       reads: [...CARGO, "sdk/typescript"],
     },
     react_18: {
@@ -807,21 +854,21 @@ const GROUPS = {
     proxies: {
       purpose: "clients survive a restart behind nginx, HAProxy, Caddy and Apache",
       seconds: 57,
-      run: "unittest tests/proxies",
-      needs: ["debug", "editors"],
+      run: `${PYTEST} tests/proxies`,
+      needs: ["debug", "editors", "python_libraries"],
       load: "quiet",
     },
     stock: {
       purpose: "stock HTTP clients get each message, directly and behind four proxies",
       seconds: 39,
-      run: ["scripts/setup-tests.sh stock", "unittest tests/stock"],
+      run: ["scripts/setup-tests.sh stock", `${PYTEST} tests/stock`],
       needs: ["debug", "python_libraries"],
     },
     acme: {
       purpose: "certificates are issued and renewed",
       seconds: 26,
-      run: "tests/support/run tests/acme",
-      needs: ["debug"],
+      run: `${PARALLEL} tests/acme`,
+      needs: ["debug", "python_libraries"],
     },
     npm_install: {
       purpose: "npm installs the TypeScript package from a path and from git, as its README says",
@@ -839,26 +886,26 @@ const GROUPS = {
     tls_scan: {
       purpose: "testssl.sh finds no weakness",
       seconds: 45,
-      run: `tests/support/run tests/tls ${TLS_SCAN}`,
-      needs: ["debug"],
+      run: `${PYTEST} tests/tls -k ${TLS_SCAN}`,
+      needs: ["debug", "python_libraries"],
     },
     alerts: {
       purpose: "each alert rule fires when it should",
       seconds: 62,
-      run: "unittest tests/alerts",
-      needs: ["debug"],
+      run: `${PYTEST} tests/alerts`,
+      needs: ["debug", "python_libraries"],
     },
     contributing: {
       purpose: "the commands for contributors work",
       seconds: 26,
-      run: "tests/support/run tests/docs test_contributing.",
+      run: `${IN_OWN_NETWORKS} tests/docs/test_contributing.py`,
       needs: ["debug", "compile", "python_libraries", "typescript_package"],
       reads: CARGO,
     },
     doc_tests: {
       purpose: "the Rust code in doc comments works",
       seconds: 35,
-      run: [UNOPTIMISED_TESTS, "cargo test --quiet $WORKSPACE --doc"],
+      run: "cargo test --quiet $WORKSPACE --doc",
       needs: ["compile"],
       reads: CARGO,
     },
@@ -880,8 +927,8 @@ const GROUPS = {
     names: {
       purpose: "the changelog has each flag, route, error code and metric that is gone",
       seconds: 5,
-      run: ["need_history", ...OLD_BINARY, "unittest tests/released -p names.py"],
-      needs: ["debug"],
+      run: ["need_history", ...OLD_BINARY, `${PYTEST} tests/released/names.py`],
+      needs: ["debug", "python_libraries"],
       writes: ["target/released"],
     },
     rolling_upgrade: {
@@ -890,10 +937,10 @@ const GROUPS = {
       run: [
         '[ -n "$HEADWATER_OLD_BINARY" ] || need_history',
         ...OLD_BINARY,
-        "tests/stores/run minio python3 -m unittest discover -v -s tests/cluster -p upgrade.py",
+        `tests/stores/run minio ${PYTEST} tests/cluster/upgrade.py`,
       ],
       writes: ["target/released"],
-      needs: ["debug", "minio"],
+      needs: ["debug", "minio", "python_libraries"],
       programs: [MINIO],
     },
     rust_dependencies: {
@@ -929,16 +976,16 @@ const GROUPS = {
     sessions: {
       purpose: "200 sessions in a pool store each step once despite kills, freezes and a failover",
       seconds: 19,
-      run: "tests/stores/run minio tests/support/run tests/sessions",
-      needs: ["debug", "minio", "typescript_package", "python_package"],
+      run: `tests/stores/run minio ${PARALLEL} tests/sessions`,
+      needs: ["debug", "minio", "typescript_package", "python_package", "python_libraries"],
       programs: [MINIO],
       reads: ["sdk/python", "sdk/typescript"],
     },
     alarms: {
       purpose: "10,000 alarms ring through kills, a failover, a split and a clock that is set back",
       seconds: 90,
-      run: "tests/stores/run minio tests/support/run tests/alarms",
-      needs: ["debug", "minio"],
+      run: `tests/stores/run minio ${PARALLEL} tests/alarms`,
+      needs: ["debug", "minio", "python_libraries"],
       programs: ["faketime", MINIO],
     },
     backlog: {
@@ -951,12 +998,15 @@ const GROUPS = {
     outbox: {
       purpose: "the guide's outbox in PostgreSQL loses and repeats no event despite kills",
       seconds: 20,
-      run: [
-        "scripts/setup-tests.sh outbox",
-        ".cache/outbox/bin/python -m unittest discover -v -s tests/outbox",
-      ],
+      run: ["scripts/setup-tests.sh outbox", ".cache/outbox/bin/pytest tests/outbox"],
       needs: ["debug"],
       programs: ["pg_ctlcluster"],
+    },
+    wsgi: {
+      purpose: "the blocking Python client works in the forked workers of uWSGI and gunicorn",
+      seconds: 60,
+      run: ["scripts/setup-tests.sh wsgi", ".cache/wsgi/bin/pytest tests/wsgi"],
+      needs: ["debug"],
     },
     wallet: {
       purpose: "the wallet equals a model despite latency, dropped requests and kill -9",
@@ -992,5 +1042,5 @@ export const THOROUGH = STEPS.filter(
   ({ group }) => !["preparation", "default", "quick"].includes(group),
 )
 
-/** What `./test all` runs, with the preparation that these need. */
+/** What `./test all` runs besides the group `default`. */
 export const ALL = THOROUGH.filter(({ group }) => group !== "release")

@@ -1,6 +1,6 @@
 """Stock HTTP clients read a real editing history, directly and through each documented proxy.
 
-    HEADWATER_BINARY=target/release/headwater python3 -m unittest discover -s tests/stock
+    HEADWATER_BINARY=target/release/headwater .venv/bin/pytest tests/stock
 
 Each reader is a small program with the default settings of its library. It gets the URL of a
 stream, loads a bootstrap, catches up by pages, and follows by SSE until the stream is closed. It

@@ -1,4 +1,4 @@
-"""A replica on a real store: `tests/stores/run minio python3 -m unittest discover tests/stores`"""
+"""A replica on a real store: `tests/stores/run minio .venv/bin/pytest tests/stores`"""
 
 import random
 import shutil

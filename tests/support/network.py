@@ -26,12 +26,15 @@ def leave() -> None:
 def _unshare():
     new_user, new_network = 0x10000000, 0x40000000
     user, group = os.geteuid(), os.getegid()
-    if ctypes.CDLL(None, use_errno=True).unshare(new_network | (new_user if user else 0)):
-        raise OSError(ctypes.get_errno(), os.strerror(ctypes.get_errno()))
-    if user:
-        # Without these maps, Xvfb fails, and so does the next `unshare`.
+    unshare = ctypes.CDLL(None, use_errno=True).unshare
+    # This succeeds for root, and for a process that has its user namespace from an earlier call.
+    if unshare(new_network):
+        if unshare(new_network | new_user):
+            raise OSError(ctypes.get_errno(), os.strerror(ctypes.get_errno()))
+        # Without these maps, Xvfb fails.
         Path("/proc/self/setgroups").write_text("deny")
         Path("/proc/self/uid_map").write_text(f"{user} {user} 1")
         Path("/proc/self/gid_map").write_text(f"{group} {group} 1")
+    if user:
         # For port 443. The setting applies only to the new network.
         Path("/proc/sys/net/ipv4/ip_unprivileged_port_start").write_text("0")

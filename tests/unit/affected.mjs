@@ -4,8 +4,25 @@ import { basename } from "node:path"
 
 /** The crate of the tests that run the binary `headwater` without depending on its crate. */
 const USES_BINARY = "headwater-client"
+/**
+ * The crates whose tests `./test` runs, with filters for those that its build cannot check. It has
+ * no traces, and clap checks the flags only with debug assertions.
+ */
+const BEYOND_DEFAULT = new Map([
+  ["headwater-core", undefined],
+  ["headwater-server", ["otel::"]],
+  ["headwater", ["otel::", "help::"]],
+])
 /** The integration tests of each of these take more than a minute. */
 const SLOW = ["headwater", "headwater-server", "headwater-model", "headwater-sim"]
+
+const READER = "--reader="
+
+/** The filter for the tests in a file. Any test may use a file that is not a module of tests. */
+function filterOf(path) {
+  const name = basename(path, ".rs")
+  return !path.endsWith(".rs") || ["lib", "main", "support"].includes(name) ? "" : `${name}::`
+}
 
 /** The crate with this name, and the crates that depend on it. */
 function withDependents(crates, name) {
@@ -20,22 +37,24 @@ function withDependents(crates, name) {
  * Maps the name of each affected crate to filters for its tests. The filter "" selects all tests.
  *
  * A crate is `{ name, folder, dependencies }`. A file outside all crates affects each.
+ * A change of the form `--reader=PATH` is a file that reads a changed one.
  */
-export function affectedTests(crates, paths) {
+export function affectedTests(crates, changes) {
   const filters = new Map()
   const add = (name, filter) => filters.set(name, [...(filters.get(name) ?? []), filter])
-  for (const path of paths) {
+  for (const change of changes) {
+    const path = change.replace(READER, "")
     const crate = crates.find(({ folder }) => path.startsWith(`${folder}/`))
     if (!crate) {
       for (const { name } of crates) add(name, "")
+    } else if (change.startsWith(READER)) {
+      add(crate.name, filterOf(path))
     } else if (path.startsWith(`${crate.folder}/tests/`)) {
       add(crate.name, "")
     } else {
       for (const name of withDependents(crates, crate.name)) add(name, "")
     }
   }
-  // These tests read the sources of all crates.
-  add("headwater", "tidy::")
   return filters
 }
 
@@ -48,4 +67,9 @@ export function ownTests(crates, paths) {
     if (names.length > 0) filters.set(name, names)
   }
   return filters
+}
+
+/** The filters for all tests that `./test` leaves out. */
+export function testsBeyondDefault(crates) {
+  return new Map([...crates.map(({ name }) => [name, [""]]), ...BEYOND_DEFAULT])
 }

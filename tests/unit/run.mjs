@@ -1,22 +1,24 @@
-// usage: node tests/unit/run.mjs [FLAGS OF CARGO TEST] [--own] [-- CHANGE...]
+// usage: node tests/unit/run.mjs [FLAGS OF CARGO TEST] [--own | --beyond-default] [-- CHANGE...]
 //
 // Runs the test binaries of `cargo test`, but several at a time. Many tests wait, so that one
 // binary alone leaves the cores idle for half of its time. With changes, it runs only the tests
 // that these affect. With `--own`, it builds and runs only those of the changed crates.
+// With `--beyond-default`, it leaves out the tests of the group `default`.
 
 import { execFileSync, spawn } from "node:child_process"
 import { once } from "node:events"
 import { statSync } from "node:fs"
 import { availableParallelism } from "node:os"
 import { basename, dirname, relative } from "node:path"
-import { affectedTests, ownTests } from "./affected.mjs"
+import { affectedTests, ownTests, testsBeyondDefault } from "./affected.mjs"
 
 // In `./test all`, other steps run beside them.
-const BINARIES_AT_ONCE = process.env.QUICK ? 3 : 2
+const BINARIES_AT_ONCE = process.argv.includes("--release") ? 2 : 3
 const THREADS_MIN = 4
 
 const isOwn = process.argv.includes("--own")
-const words = process.argv.slice(2).filter((word) => word !== "--own")
+const isBeyondDefault = process.argv.includes("--beyond-default")
+const words = process.argv.slice(2).filter((word) => !["--own", "--beyond-default"].includes(word))
 const flags = words.includes("--") ? words.slice(0, words.indexOf("--")) : words
 const changes = words.slice(flags.length + 1)
 const env = {
@@ -64,7 +66,8 @@ function filtered(jobs, crates, filters) {
 }
 
 function affectedJobs(crates) {
-  return filtered(build(flags), crates, affectedTests(crates, changes))
+  const filters = isBeyondDefault ? testsBeyondDefault(crates) : affectedTests(crates, changes)
+  return filtered(build(flags), crates, filters)
 }
 
 function ownJobs(crates) {
@@ -91,7 +94,7 @@ async function run({ name, program, args, cwd }) {
 }
 
 const select = isOwn ? ownJobs : affectedJobs
-const jobs = changes.length > 0 ? select(workspaceCrates()) : build(flags)
+const jobs = changes.length > 0 || isBeyondDefault ? select(workspaceCrates()) : build(flags)
 if (jobs.length === 0) throw new Error("cargo has built no test binary")
 const failed = []
 const queue = jobs.values()
