@@ -68,7 +68,9 @@ jobs:
         with:
           init-shell: none
       - run: rustup toolchain install
+      # The group `release` builds from nothing.
       - uses: Swatinem/rust-cache@v2
+        if: matrix.group != 'release'
         with:
           key: ${{ matrix.group }}
       # The engines need control groups of version 1, which these runners lack.
