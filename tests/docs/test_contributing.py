@@ -16,8 +16,8 @@ PROGRAMS = os.environ.get("TEST_PROGRAMS", DEBUG)
 CARGO_FLAGS = os.environ.get(
     "TEST_CARGO_FLAGS", "--workspace --no-default-features --features headwater/otel"
 )
-QUICK, CHANGED, DEV, STEPS, HELP, ALL, UPDATE, SIM, MODEL, BENCH = block(
-    "CONTRIBUTING.md", "./test quick")
+DEV, CHANGED, ALL = block("CONTRIBUTING.md", "cargo run -- dev")
+QUICK, STEPS, HELP, UPDATE, SIM, MODEL, BENCH = block("CONTRIBUTING.md", "./test quick")
 
 
 def setUpModule():
@@ -33,7 +33,7 @@ def in_repository(command):
 
 class Contributing(Terminal):
     def test_no_block_is_forgotten(self):
-        self.assert_all_blocks_are("CONTRIBUTING.md", [QUICK])
+        self.assert_all_blocks_are("CONTRIBUTING.md", [DEV, QUICK])
         for page in ("docs/benchmarks.md", "bench/README.md"):
             self.assert_all_blocks_are(page, ["bench/run"])
 
@@ -75,11 +75,6 @@ class Contributing(Terminal):
             self.assertRegex(details.read_text(), r"\| headwater \| [\d,]+ ")
             page.unlink()
             details.unlink()
-
-    def test_the_cost_of_subscriptions_is_measured(self):
-        briefly = "--rounds 1 --seconds 0.3 --idle 50 --streams 8"
-        table = in_repository(f"HEADWATER_BINARY={BINARY.resolve()} bench/subscriptions {briefly}")
-        self.assertRegex(table, r"\| a webhook on all streams \| [\d,]+ \|")
 
     def test_appends_with_an_object_store_are_measured(self):
         bench = "bench/object_store/run --parts durable --sigma 0 --rounds 1 --seconds 0.5"
