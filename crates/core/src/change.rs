@@ -5,7 +5,7 @@ use std::ops::Range;
 
 use crate::entry::{Effects, Entry, SubscriptionChange};
 use crate::ids::{Offset, Revision, StreamId, StreamName};
-use crate::state::{Now, State};
+use crate::state::{Now, State, Stream};
 
 /// A stream that an entry creates, changes or ends.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -17,7 +17,8 @@ pub struct StreamChange {
     pub name: StreamName,
     /// Whether the stream is deleted or expires.
     pub ends: bool,
-    /// Whether it ends because its lifetime is over. Only [`State::change_at`] sets this.
+    /// Whether it ends because its lifetime or its `delete-after` is over. Only
+    /// [`State::change_at`] sets this.
     pub expires: bool,
     /// Whether the stream had a retention rule, or gets one.
     pub has_rule: bool,
@@ -73,7 +74,8 @@ impl State {
     #[inline]
     pub fn change_at(&self, entry: &Entry, now: Now) -> Option<StreamChange> {
         let mut change = self.change_by(entry)?;
-        change.expires = change.ends && self.stream(change.id).is_some_and(|it| it.expired(now));
+        let is_over = |stream: &Stream| stream.expired(now) || stream.is_due_for_deletion(now);
+        change.expires = change.ends && self.stream(change.id).is_some_and(is_over);
         Some(change)
     }
 

@@ -5,7 +5,7 @@ use std::num::NonZeroU64;
 use super::{ApplyRule, RuleAction};
 use crate::ids::{Boundary, NodeTime, Offset, Record, SubscriptionName, WallTime};
 use crate::retention_rule::RetentionRule;
-use crate::state::{CLOCK_TOLERANCE_MS, Stream};
+use crate::state::{CLOCK_TOLERANCE_MS, Now, Stream};
 use crate::stream::read::StreamMetadata;
 use crate::values::{TimeMark, WaitsFor};
 
@@ -78,6 +78,12 @@ impl Stream {
         let marks = state.marks.iter().copied().chain([self.last_write()]).collect();
         let coverage = self.coverage(now, snapshot_grace_ms);
         Some(RuleCheck { metadata: self.metadata(), rule: state.rule, marks, coverage, now })
+    }
+
+    /// Whether the `delete-after` of its rule is over. No rule applies while the server is paused.
+    pub(crate) fn is_due_for_deletion(&self, now: Now) -> bool {
+        let age = self.rule().delete_after.filter(|_| !now.is_paused);
+        age.is_some_and(|age| reaches(self.written_at, age) <= now.node)
     }
 
     fn coverage(&self, now: NodeTime, grace_ms: u64) -> Option<Coverage> {

@@ -9,6 +9,7 @@ use super::{
 };
 use crate::clock::{HOUR, MINUTE, SECOND, START};
 use crate::metrics::{check, reaches};
+use crate::rules::apply_rules;
 use crate::subscriptions::with;
 use crate::support::{Headwater, RESTARTS, delete, has_members, post, put};
 
@@ -223,6 +224,22 @@ fn an_unlink_and_an_expiry_remove_the_alarm_and_the_expiry_is_counted() {
     clock.pass(HOUR);
     claim::<0>(&server);
     check(&server, &[(ALARMS, 0.0), (LATE, 0.0)]);
+}
+
+#[test]
+fn an_alarm_that_delete_after_takes_is_counted_but_not_one_of_an_earlier_delete() {
+    let (server, clock) = pending(&[]);
+    for stream in ["in.deleted", "in.idle"] {
+        let create = put(format!("/demo/{stream}")).header("Stream-Retention", "delete-after=1m");
+        server.send(create.text("")).expect(201);
+        server.send(seek_alarm(stream, AT)).expect(204);
+    }
+    server.send(delete("/demo/in.deleted")).expect(204);
+    reaches(&server, ALARMS, 1.0);
+    apply_rules(&server, &clock, 2 * MINUTE);
+    reaches(&server, EXPIRED, 1.0);
+    claim::<0>(&server);
+    check(&server, &[(ALARMS, 0.0), (EXPIRED, 1.0)]);
 }
 
 #[test]
