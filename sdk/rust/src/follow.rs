@@ -66,7 +66,7 @@ impl Membership {
 
         connection.changed.notify_one();
         if is_new {
-            connection.start(session.clone(), route, has_times);
+            connection.start(session.clone(), route);
         }
         Some(Self { connection, name, inbox })
     }

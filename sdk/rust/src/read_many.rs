@@ -28,12 +28,11 @@ pub(crate) struct Cursor<'a> {
 pub(crate) struct ReadMany {
     session: Session,
     route: String,
-    has_times: bool,
 }
 
 impl ReadMany {
     pub(crate) fn new(session: &Session, scope: &str, has_times: bool) -> Self {
-        Self { session: session.clone(), route: read_route(scope, has_times), has_times }
+        Self { session: session.clone(), route: read_route(scope, has_times) }
     }
 
     /// Otherwise each stream needs a request of its own.
@@ -61,7 +60,7 @@ impl ReadMany {
         let token = request.authorize().await?;
         let response = timeout(deadline, request.open_with(token, Retried::No)).await;
         let body = response.map_err(|_elapsed| silence())??.into_body();
-        let entries = Entry::parse_all(&body.collect().await?, self.has_times)?;
+        let entries = Entry::parse_all(&body.collect().await?)?;
         Ok(entries.into_iter().filter_map(|entry| Some((entry.stream, entry.batch?))).collect())
     }
 

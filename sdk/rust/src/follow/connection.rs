@@ -34,9 +34,9 @@ pub(super) struct Connection {
 }
 
 impl Connection {
-    pub(super) fn start(self: &Arc<Self>, session: Session, route: String, has_times: bool) {
+    pub(super) fn start(self: &Arc<Self>, session: Session, route: String) {
         let has_answered = AtomicBool::new(false);
-        let task = Task { connection: self.clone(), session, route, has_times, has_answered };
+        let task = Task { connection: self.clone(), session, route, has_answered };
         tokio::spawn(async move { task.run().await });
     }
 
@@ -51,7 +51,6 @@ struct Task {
     connection: Arc<Connection>,
     session: Session,
     route: String,
-    has_times: bool,
     /// Whether the present request has had an event or a complete response.
     has_answered: AtomicBool,
 }
@@ -142,7 +141,7 @@ impl Task {
 
     /// Returns whether a stream had news.
     fn deliver(&self, json: &[u8]) -> Result<bool, Failure> {
-        let entries = Entry::parse_all(json, self.has_times)?;
+        let entries = Entry::parse_all(json)?;
         let has_news = entries.iter().any(Entry::has_news);
         self.has_answered.store(true, Ordering::Relaxed);
         self.connection.roster.lock().deliver(entries);

@@ -76,14 +76,8 @@ pub(crate) struct RawEntry<'a> {
 }
 
 impl Entry {
-    /// With `needs_times`, it fails like a route that does not work if a JSON entry lacks them.
-    pub(crate) fn parse_all(json: &[u8], needs_times: bool) -> Result<Vec<Self>> {
+    pub(crate) fn parse_all(json: &[u8]) -> Result<Vec<Self>> {
         let Answer { streams } = response::json(json)?;
-        let lacks_times =
-            |raw: &RawEntry<'_>| raw.encoding.is_none() && raw.times.len() != raw.messages.len();
-        if needs_times && streams.iter().any(lacks_times) {
-            return Err(HeadwaterError::bad_connection("the response has no times"));
-        }
         streams.into_iter().map(Self::decode).collect()
     }
 
@@ -232,7 +226,7 @@ mod tests {
         let entry =
             format!(r#"{{"stream":"a","status":200,"messages":[{message}],"next_offset":"43"}}"#);
         let mut entries =
-            Entry::parse_all(format!(r#"{{"streams":[{entry}]}}"#).as_bytes(), false).unwrap();
+            Entry::parse_all(format!(r#"{{"streams":[{entry}]}}"#).as_bytes()).unwrap();
         assert_eq!(entries.remove(0).batch.unwrap().messages, [message.into()]);
     }
 }

@@ -2,29 +2,15 @@
 
 use std::collections::BTreeMap;
 
-use bytes::Bytes;
 use futures_util::future::try_join_all;
 use headwater_client::{
-    Bucket, BucketBatch, BucketFollowOptions, BucketItem, Fault, HttpClient, ListOptions, Position,
-    ProjectionOptions, ResponseFuture, Result, Start,
+    Bucket, BucketBatch, BucketFollowOptions, BucketItem, Fault, ListOptions, Position,
+    ProjectionOptions, Result, Start,
 };
-use http::Request;
 
-use crate::caller::AsCaller;
-use crate::server::{ROOT_KEY, Server};
+use crate::server::Server;
 use crate::summaries::earlier_server;
 use crate::support::{Log, until};
-
-/// Like a server that ignores `times` in shared reads.
-struct WithoutSharedTimes(AsCaller);
-
-impl HttpClient for WithoutSharedTimes {
-    fn send(&self, mut request: Request<Bytes>) -> ResponseFuture {
-        let url = request.uri().to_string().replace("/-/read/demo?times=true", "/-/read/demo?");
-        *request.uri_mut() = url.replace("?&", "?").parse().expect("a URL");
-        self.0.send(request)
-    }
-}
 
 /// The batches until the reader has caught up.
 fn export(
@@ -68,16 +54,13 @@ fn a_projection_has_the_times_of_single_reads() -> Result<()> {
     text.create()?;
     text.append("no times")?;
 
-    let current = server.client().with_http_client(log.agent(|_| false));
-    let earlier = server.client().with_http_client(WithoutSharedTimes(AsCaller::new(ROOT_KEY)));
-    for client in [current, earlier] {
-        let mut times = BTreeMap::<_, Vec<_>>::new();
-        let options = ProjectionOptions::default().with_times();
-        for batch in export(&client.bucket("demo")?, Vec::new(), options)? {
-            times.entry(batch.stream_id).or_default().extend(batch.times);
-        }
-        assert_eq!(times, expected);
+    let client = server.client().with_http_client(log.agent(|_| false));
+    let mut times = BTreeMap::<_, Vec<_>>::new();
+    let options = ProjectionOptions::default().with_times();
+    for batch in export(&client.bucket("demo")?, Vec::new(), options)? {
+        times.entry(batch.stream_id).or_default().extend(batch.times);
     }
+    assert_eq!(times, expected);
     assert_eq!((log.count("/demo/a"), expected["a"].iter().flatten().count()), (0, 3));
     Ok(())
 }
@@ -85,15 +68,13 @@ fn a_projection_has_the_times_of_single_reads() -> Result<()> {
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn followers_with_times_share_a_second_connection() -> Result<()> {
     let (server, log) = (Server::new(), Log::default());
-    let current = server.async_client().with_http_client(log.stalling("nothing"));
-    let earlier = WithoutSharedTimes(AsCaller::new(ROOT_KEY));
-    let earlier = server.async_client().with_http_client(earlier);
+    let client = server.async_client().with_http_client(log.stalling("nothing"));
     let (mut followers, mut streams) = (Vec::new(), Vec::new());
     for number in 0..12 {
         let path = format!("demo/s-{number}");
         streams.push(server.client().stream(&path)?);
         streams[number].create()?;
-        for (client, has_times) in [(&current, true), (&current, false), (&earlier, true)] {
+        for has_times in [true, false] {
             let start = Start::offset("-1");
             let start = if has_times { start.with_times() } else { start };
             let mut batches = client.stream(&path)?.follow_from(start);
