@@ -264,6 +264,31 @@ class Forwarding(StandbyTest):
         events.close()
         wait_until("the owner has no readers", lambda: live_readers(owner) == 0)
 
+    def test_the_change_feed_keeps_its_filter(self):
+        owner, standby = self.pair("--long-poll-timeout", "5m")
+        wait_for_uplinks(standby)
+
+        def assign(user):
+            attrs, json_type = json.dumps({"for": user}), {"Content-Type": "application/json"}
+            self.assertEqual(standby.ask("PUT", f"{STREAM}/attrs", attrs, json_type).status, 204)
+
+        assign("ada")
+        standby.ask("PUT", "/demo/other", b"")
+        feed = "/-/changes/demo?attr=for=ada"
+        first = json.loads(standby.ask("GET", feed).body)
+        self.assertEqual([entry["stream_id"] for entry in first["streams"]], ["s"])
+        self.assertEqual(standby.ask("GET", f"{feed}&attr=for=bob").status, 400)
+        later = f"{feed}&after={first['next']}"
+        poll = self.begin(standby, "GET", f"{later}&live=long-poll")
+        events = self.begin(standby, "GET", f"{later}&live=sse").getresponse()
+        wait_until("both wait", lambda: live_readers(owner) == 2)
+        standby.ask("POST", "/demo/other", b"x")
+        assign("bob")
+        left = [{"status": "Unmatched", "stream_id": "s"}]
+        changes = json.load(poll.getresponse())
+        self.assertEqual((changes["attr"], changes["streams"]), ("for=ada", left))
+        read_until(events, json.dumps(left, separators=(",", ":")).encode())
+
     def test_a_stop_ends_each_kind_of_proxied_live_read_in_order(self):
         owner, standby = self.pair(*LONG_HOLD, "--long-poll-timeout", "5m", uplink=False)
         tail = owner.ask("POST", STREAM, b"a line\n" * 9999)["stream-next-offset"]

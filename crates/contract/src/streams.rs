@@ -72,6 +72,9 @@ pub enum StreamStatus {
 // The server writes it in pieces, since it can have all streams of a bucket.
 #[derive(JsonSchema)]
 pub struct Changes {
+    /// The parameter attr, if the request had it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub attr: Option<String>,
     pub bucket_id: String,
     /// The parameter after of the next request.
     pub next: String,
@@ -82,7 +85,8 @@ pub struct Changes {
 
 #[derive(Serialize, JsonSchema)]
 pub struct DeletedStream {
-    #[schemars(extend("enum" = ["Deleted"]))]
+    /// Unmatched: the stream exists, but does not match the parameter attr.
+    #[schemars(extend("enum" = ["Deleted", "Unmatched"]))]
     pub status: &'static str,
     pub stream_id: String,
 }

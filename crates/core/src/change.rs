@@ -24,6 +24,9 @@ pub struct StreamChange {
     pub has_rule: bool,
     /// Whether its retention boundary moves.
     pub trims: bool,
+    /// Whether it is created, or its attributes change. Only then can its name leave a filter of
+    /// the change feed and still have a stream.
+    pub has_new_attributes: bool,
     /// If it ends, the offsets that could still be read.
     pub lost: Range<Offset>,
 }
@@ -32,7 +35,7 @@ impl StreamChange {
     /// A stream that is created.
     pub fn created(id: StreamId, name: StreamName) -> Self {
         let (ends, expires, has_rule, trims, lost) = Default::default();
-        Self { id, name, ends, expires, has_rule, trims, lost }
+        Self { id, name, ends, expires, has_rule, trims, has_new_attributes: true, lost }
     }
 
     /// Adds a later change of the same stream.
@@ -41,6 +44,7 @@ impl StreamChange {
         self.expires |= later.expires;
         self.has_rule |= later.has_rule;
         self.trims |= later.trims;
+        self.has_new_attributes |= later.has_new_attributes;
         self.lost = later.lost.clone();
     }
 }
@@ -100,9 +104,21 @@ impl State {
                         | Entry::Retained { .. }
                         | Entry::Published { retain: true, .. }
                 );
+                let has_new_attributes = matches!(
+                    entry,
+                    Entry::AttributesSet { json, .. } if json.as_ref() != stream.attributes()
+                );
                 let lost = if ends { stream.retained()..stream.tail } else { Range::default() };
-                let name = stream.name.clone();
-                Some(StreamChange { id, name, ends, expires: false, has_rule, trims, lost })
+                Some(StreamChange {
+                    id,
+                    name: stream.name.clone(),
+                    ends,
+                    expires: false,
+                    has_rule,
+                    trims,
+                    has_new_attributes,
+                    lost,
+                })
             }
         }
     }

@@ -1,8 +1,10 @@
 //! Passes the changes of commits to the parts that follow them: feeds, rules and subscriptions.
 
+use std::sync::Arc;
+
 use headwater_core::command::Command;
 use headwater_core::ids::{BucketId, SubscriptionName};
-use headwater_core::wire::changes::{After, Selection};
+use headwater_core::wire::changes::{After, Filter, Selection};
 
 use super::{
     DurableResult, Engine, EngineError, FeedScan, Outcome, PendingOutcome, Recording, SubmitOptions,
@@ -28,9 +30,10 @@ impl Engine {
         &self,
         bucket: &BucketId,
         selection: &Selection,
+        filter: Option<&Arc<Filter>>,
         after: After,
     ) -> DurableResult<FeedScan> {
-        self.feeds.poll(bucket, selection, after, || self.distribute_changes())
+        self.feeds.poll(bucket, selection, filter, after, || self.distribute_changes())
     }
 
     /// Returns a step to repeat until it returns false. The pending streams of the subscription

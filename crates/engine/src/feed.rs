@@ -5,6 +5,10 @@
 //! 1. the [journal] of the bucket, at a cost that depends on the number of changes;
 //! 2. the newest entry of each stream and the tombstones of the shards, which replay restores;
 //! 3. the whole listing.
+//!
+//! A follower with a filter has to learn which streams have left it, and the feed does not know
+//! which ones it has. So a changed stream that does not match is reported by its name, unless the
+//! journal shows that it still has the attributes that it had at the token.
 
 mod followers;
 mod journal;
@@ -16,13 +20,13 @@ use std::sync::Arc;
 use headwater_core::ids::{BucketId, Lsn, ShardNo, StreamName};
 use headwater_core::refusal::Refusal;
 use headwater_core::state::Bucket;
-use headwater_core::wire::changes::{After, ChangeToken, FeedId, Selection};
+use headwater_core::wire::changes::{After, ChangeToken, FeedId, Filter, Selection};
 use parking_lot::Mutex;
 
 pub use self::followers::FeedWatch;
 use self::followers::Followers;
 use self::journal::Journals;
-use self::scan::Unchecked;
+use self::scan::{Changed, Unchecked};
 pub use self::scan::{FeedItem, FeedScan};
 use super::changes::ChangeSet;
 use super::shards::Shards;
@@ -66,6 +70,7 @@ impl Feeds {
         &self,
         bucket: &BucketId,
         selection: &Selection,
+        filter: Option<&Arc<Filter>>,
         after: After,
         distribute: impl FnOnce(),
     ) -> DurableResult<FeedScan> {
@@ -84,27 +89,26 @@ impl Feeds {
             After::Token(_) | After::Nothing => None,
         }
         .filter(|since| (created_lsn..=position).contains(since));
-        let mut changed = match selection {
-            Selection::Prefix(prefix) => journals.poll(bucket, prefix, since, position),
-            Selection::Streams(_) => None,
-        };
+        // A few named streams are cheaper to check than a journal is to keep.
+        let uses_journal = filter.is_some() || matches!(selection, Selection::Prefix(_));
+        let recent = uses_journal.then(|| journals.poll(bucket, selection, since, position));
         drop(journals);
-        let mut unchecked = None;
+        let (mut changed, mut unchecked) = (recent.flatten(), None);
         if changed.is_none() && since != Some(position) {
-            changed = since.and_then(|since| self.ended_since(bucket, selection, since));
-            since = since.filter(|_| changed.is_some());
-            unchecked =
-                Some(Unchecked::new(selection, changed.as_deref().unwrap_or_default(), position));
+            let ended = since.and_then(|since| self.ended_since(bucket, selection, since));
+            since = since.filter(|_| ended.is_some());
+            let ended = ended.unwrap_or_default();
+            unchecked = Some(Unchecked::new(selection, &ended, position));
+            changed = Some(ended.into_iter().map(Changed::ended).collect());
         }
-        let mut changed = changed.unwrap_or_default();
-        changed.sort_unstable();
-        changed.dedup();
         let scan = FeedScan {
             next: ChangeToken { feed, lsn: position },
             since,
             bucket: bucket.clone(),
-            changed: changed.into(),
+            filter: filter.cloned(),
+            changed: Changed::each_once(changed.unwrap_or_default()),
             unchecked,
+            depends_on: Lsn::ZERO,
         };
         self.log.when_durable(Ok(scan), created_lsn)
     }
@@ -136,12 +140,8 @@ impl Feeds {
                 names.iter().map(StreamName::shard).chain([bucket.shard()]).collect()
             }
         };
-        let is_selected = |name: &&StreamName| match selection {
-            Selection::Prefix(prefix) => {
-                name.bucket_str() == bucket.as_str() && name.local().starts_with(prefix)
-            }
-            Selection::Streams(names) => names.contains(*name),
-        };
+        let is_selected =
+            |name: &&StreamName| name.bucket_str() == bucket.as_str() && selection.contains(name);
         // The tombstones that other buckets have pushed out do not matter then.
         let has_none_ended = self.ended_lsn(bucket).is_some_and(|newest| newest <= since);
         if has_none_ended {

@@ -1,13 +1,14 @@
 //! The query and the tokens of the change feed (`protocol.md` §24).
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 use derive_more::Display;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use crate::ids::{BucketId, Lsn, NodeTime, StreamName};
 use crate::invalid::{Invalid, code, shown};
-use crate::wire::query::{Live, parameters, repeated, switch};
+use crate::wire::query::{Live, Search, parameters, repeated, switch};
 
 /// The maximum number of `stream` parameters.
 pub const NAMED_STREAMS_MAX: usize = 100;
@@ -67,6 +68,33 @@ pub enum Selection {
     Streams(BTreeSet<StreamName>),
 }
 
+impl Selection {
+    /// Whether it has a stream of its bucket.
+    #[inline]
+    pub fn contains(&self, name: &StreamName) -> bool {
+        match self {
+            Self::Prefix(prefix) => name.local().starts_with(prefix),
+            Self::Streams(names) => names.contains(name),
+        }
+    }
+}
+
+/// The parameter `attr`, which narrows a [`Selection`] to the streams with an attribute.
+#[derive(Debug, PartialEq, Eq)]
+pub struct Filter {
+    /// The parameter as it was sent. Responses repeat it.
+    pub text: String,
+    /// What it means in a listing.
+    pub search: Search,
+}
+
+impl Filter {
+    /// Each text is a filter. An empty one matches all streams.
+    pub fn new(text: &str) -> Arc<Self> {
+        Arc::new(Self { text: text.to_owned(), search: Search::new(None, Some(text)) })
+    }
+}
+
 /// The query of `GET /-/changes/{bucket}`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ChangesQuery {
@@ -74,6 +102,8 @@ pub struct ChangesQuery {
     pub after: After,
     /// Which streams to report.
     pub selection: Selection,
+    /// The attribute that these streams must have.
+    pub filter: Option<Arc<Filter>>,
     /// Whether and how to wait for changes.
     pub live: Option<Live>,
     /// `attrs=true`: entries have the attributes.
@@ -83,7 +113,8 @@ pub struct ChangesQuery {
 impl ChangesQuery {
     /// Parses the text after `?`.
     pub fn parse(bucket: &BucketId, raw: Option<&str>) -> Result<Self, Invalid> {
-        let [after, prefix, live, attrs] = parameters(raw, ["after", "prefix", "live", "attrs"])?;
+        let [after, prefix, live, attrs, attr] =
+            parameters(raw, ["after", "prefix", "live", "attrs", "attr"])?;
         let after = match after.as_deref() {
             None | Some("") => After::Nothing,
             Some("now") => After::Now,
@@ -103,7 +134,9 @@ impl ChangesQuery {
             Some(_) => return Err(invalid("a query takes prefix or stream, not both".into())),
         };
         let live = live.as_deref().map(Live::parse).transpose()?;
-        Ok(Self { after, selection, live, with_attributes: switch("attrs", attrs.as_deref())? })
+        let with_attributes = switch("attrs", attrs.as_deref())?;
+        let filter = attr.as_deref().map(Filter::new);
+        Ok(Self { after, selection, filter, live, with_attributes })
     }
 }
 

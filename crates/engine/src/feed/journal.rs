@@ -3,9 +3,11 @@
 
 use std::collections::{BTreeMap, HashMap, VecDeque};
 
-use headwater_core::ids::{BucketId, Lsn, StreamId, StreamName};
+use headwater_core::ids::{BucketId, Lsn, StreamId};
+use headwater_core::wire::changes::Selection;
 use headwater_format::hash::IdHash;
 
+use super::scan::Changed;
 use crate::changes::ChangeSet;
 
 /// The most changes in one journal, and the most that wait for its next poll.
@@ -31,9 +33,9 @@ struct Journal {
     polled_at: Lsn,
     /// Changed streams, oldest first, each with the position of the first poll after its change.
     /// Only polls issue tokens, so no more exact position is needed.
-    polled: VecDeque<(Lsn, StreamName)>,
+    polled: VecDeque<(Lsn, Changed)>,
     /// The streams that have changed since the last poll.
-    unpolled: HashMap<StreamId, StreamName, IdHash>,
+    unpolled: HashMap<StreamId, Changed, IdHash>,
 }
 
 impl Journals {
@@ -43,10 +45,11 @@ impl Journals {
         }
         for change in changes.values() {
             let Some(journal) = self.buckets.get_mut(change.name.bucket_str()) else { continue };
-            journal.unpolled.entry(change.id).or_insert_with(|| {
+            let changed = journal.unpolled.entry(change.id).or_insert_with(|| {
                 self.len += 1;
-                change.name.clone()
+                Changed { name: change.name.clone(), may_have_left: false }
             });
+            changed.may_have_left |= change.has_new_attributes;
             if journal.unpolled.len() > JOURNAL_CHANGES_MAX {
                 self.remove(&change.name.bucket());
             }
@@ -79,39 +82,42 @@ impl Journals {
         }
     }
 
-    /// Records a poll at `position`. Returns the streams with `prefix` that have changed after
+    /// Records a poll at `position`. Returns the selected streams that have changed after
     /// `since`, some of them repeatedly. `None` if the journal does not reach back that far.
     pub(super) fn poll(
         &mut self,
         bucket: &BucketId,
-        prefix: &str,
+        selection: &Selection,
         since: Option<Lsn>,
         position: Lsn,
-    ) -> Option<Vec<StreamName>> {
+    ) -> Option<Vec<Changed>> {
         let new = || Journal { floor: position, ..Journal::default() };
         let journal = self.buckets.entry(bucket.clone()).or_insert_with(new);
         journal.polled_at = position;
-        for name in std::mem::take(&mut journal.unpolled).into_values() {
+        for changed in std::mem::take(&mut journal.unpolled).into_values() {
             if journal.polled.len() == JOURNAL_CHANGES_MAX
                 && let Some((oldest, _)) = journal.polled.pop_front()
             {
                 journal.floor = oldest;
                 self.len -= 1;
             }
-            journal.polled.push_back((position, name));
+            journal.polled.push_back((position, changed));
         }
         let since = since.filter(|since| *since >= journal.floor)?;
         let newer = journal.polled.iter().rev().take_while(|(lsn, _)| *lsn > since);
-        let selected = newer.filter(|(_, name)| name.local().starts_with(prefix));
-        Some(selected.map(|(_, name)| name.clone()).collect())
+        let selected = newer.filter(|(_, changed)| selection.contains(&changed.name));
+        Some(selected.map(|(_, changed)| changed.clone()).collect())
     }
 }
 
 #[cfg(test)]
 mod tests {
     use headwater_core::change::StreamChange;
+    use headwater_core::ids::StreamName;
 
     use super::*;
+
+    static ALL: Selection = Selection::Prefix(String::new());
 
     fn changes(bucket: &BucketId, count: usize) -> ChangeSet {
         let name = StreamName::in_bucket(bucket, "a").unwrap();
@@ -124,7 +130,7 @@ mod tests {
         let (mut journals, demo) = (Journals::default(), BucketId::parse("demo").unwrap());
         let mut poll = |added, since, position| {
             journals.add(&changes(&demo, added));
-            journals.poll(&demo, "", Some(Lsn(since)), Lsn(position)).map(|names| names.len())
+            journals.poll(&demo, &ALL, Some(Lsn(since)), Lsn(position)).map(|names| names.len())
         };
         assert_eq!(poll(5, 0, 1), None, "changes before the first poll");
         assert_eq!(poll(3, 1, 2), Some(3));
@@ -139,29 +145,29 @@ mod tests {
     fn the_changes_of_one_bucket_never_drop_the_journal_of_another() {
         let mut journals = Journals::default();
         let [busy, quiet] = ["busy", "quiet"].map(|it| BucketId::parse(it).unwrap());
-        journals.poll(&quiet, "", None, Lsn(1));
+        journals.poll(&quiet, &ALL, None, Lsn(1));
         journals.add(&changes(&quiet, 3));
         let flood = changes(&busy, JOURNAL_CHANGES_MAX);
         for position in 0..=(CHANGES_MAX / JOURNAL_CHANGES_MAX) as u64 {
-            journals.poll(&busy, "", None, Lsn(2 + position));
+            journals.poll(&busy, &ALL, None, Lsn(2 + position));
             journals.add(&flood);
         }
-        assert_eq!(journals.poll(&quiet, "", Some(Lsn(1)), Lsn(99)).unwrap().len(), 3);
+        assert_eq!(journals.poll(&quiet, &ALL, Some(Lsn(1)), Lsn(99)).unwrap().len(), 3);
     }
 
     #[test]
     fn all_journals_together_are_bounded_and_those_in_use_are_kept() {
         let (mut journals, busy) = (Journals::default(), BucketId::parse("busy").unwrap());
-        journals.poll(&busy, "", None, Lsn(2));
+        journals.poll(&busy, &ALL, None, Lsn(2));
         journals.add(&changes(&busy, 3));
         for no in 0..=CHANGES_MAX / JOURNAL_CHANGES_MAX {
             let bucket = BucketId::parse(&format!("demo{no}")).unwrap();
-            journals.poll(&bucket, "", None, Lsn(1));
+            journals.poll(&bucket, &ALL, None, Lsn(1));
             journals.add(&changes(&bucket, JOURNAL_CHANGES_MAX));
             let stored = journals.buckets.values().map(|journal| journal.unpolled.len());
             assert!(stored.sum::<usize>() <= CHANGES_MAX);
         }
-        assert_eq!(journals.poll(&busy, "", Some(Lsn(2)), Lsn(3)).unwrap().len(), 3);
+        assert_eq!(journals.poll(&busy, &ALL, Some(Lsn(2)), Lsn(3)).unwrap().len(), 3);
         assert!(journals.len > CHANGES_MAX / 2, "{}", journals.len);
     }
 }

@@ -1,18 +1,20 @@
 //! Returns the streams of one response of the feed in steps. Streams can change between the steps.
 
 use std::collections::{BTreeSet, VecDeque};
+use std::sync::Arc;
 
 use headwater_core::ids::{BucketId, Lsn, StreamName};
 use headwater_core::refusal::Refusal;
 use headwater_core::state::{State, Stream};
 use headwater_core::stream::bucket::Page;
 use headwater_core::stream::read::StreamMetadata;
-use headwater_core::wire::changes::{ChangeToken, Selection};
+use headwater_core::wire::changes::{ChangeToken, Filter, Selection};
+use headwater_core::wire::query::Search;
 
 use super::Feeds;
 use crate::DurableResult;
 
-/// How many streams one step of a [`FeedScan`] looks up.
+/// How many streams one step of a [`FeedScan`] without a filter looks up.
 const STREAMS_A_STEP: usize = 128;
 
 /// A [`FeedScan`] that has this many ended streams leaves further ones to the next poll.
@@ -26,10 +28,21 @@ pub struct FeedScan {
     /// The position of the client. `None` if the response is the whole listing.
     pub(super) since: Option<Lsn>,
     pub(super) bucket: BucketId,
+    pub(super) filter: Option<Arc<Filter>>,
     /// Streams that are known to have changed, and were not returned yet.
-    pub(super) changed: VecDeque<StreamName>,
+    pub(super) changed: VecDeque<Changed>,
     /// Streams whose newest entry has to be compared with `since`.
     pub(super) unchecked: Option<Unchecked>,
+    /// The newest entry that the steps so far have seen, also of streams that they have left out.
+    pub(super) depends_on: Lsn,
+}
+
+/// A stream that has changed since a token.
+#[derive(Debug, Clone)]
+pub(super) struct Changed {
+    pub(super) name: StreamName,
+    /// Whether its name may have had other attributes at the token, and so matched a filter.
+    pub(super) may_have_left: bool,
 }
 
 /// The streams that a [`FeedScan`] has yet to check, because no journal reaches back to its token.
@@ -51,6 +64,54 @@ pub enum FeedItem {
     Live(Box<StreamMetadata>),
     /// It was deleted, or has expired.
     Deleted(StreamName),
+    /// It exists, and does not match the filter, but may have matched at the token.
+    Unmatched(StreamName),
+}
+
+/// The result of one step so far.
+#[derive(Default)]
+struct Step {
+    items: Vec<FeedItem>,
+    /// The [work](Search::work) of the filter.
+    work: usize,
+}
+
+impl Changed {
+    /// A stream that has ended. Its name may have a new stream.
+    pub(super) fn ended(name: StreamName) -> Self {
+        Self { name, may_have_left: true }
+    }
+
+    /// Merges the changes of each name.
+    pub(super) fn each_once(mut changes: Vec<Self>) -> VecDeque<Self> {
+        changes.sort_unstable_by(|a, b| a.name.cmp(&b.name));
+        changes.dedup_by(|repeated, kept| {
+            let is_same = repeated.name == kept.name;
+            kept.may_have_left |= is_same && repeated.may_have_left;
+            is_same
+        });
+        changes.into()
+    }
+}
+
+impl Step {
+    /// Adds a stream that exists. This may parse its attributes, so no shard should be locked.
+    fn add(&mut self, stream: Box<StreamMetadata>, filter: Option<&Filter>, may_have_left: bool) {
+        let matches = filter.is_none_or(|Filter { search, .. }| {
+            let attributes = stream.attributes.as_deref();
+            self.work += search.work(attributes);
+            search.matches(stream.name.local(), attributes)
+        });
+        if matches {
+            self.items.push(FeedItem::Live(stream));
+        } else if may_have_left {
+            self.items.push(FeedItem::Unmatched(stream.name));
+        }
+    }
+
+    fn is_over(&self) -> bool {
+        self.work >= Search::STEP_WORK
+    }
 }
 
 impl Unchecked {
@@ -70,7 +131,7 @@ impl FeedItem {
     pub fn name(&self) -> &StreamName {
         match self {
             Self::Live(metadata) => &metadata.name,
-            Self::Deleted(name) => name,
+            Self::Deleted(name) | Self::Unmatched(name) => name,
         }
     }
 }
@@ -85,75 +146,115 @@ impl FeedScan {
     pub fn is_finished(&self) -> bool {
         self.changed.is_empty() && self.unchecked.is_none()
     }
+
+    /// The filter of the poll.
+    pub fn filter(&self) -> Option<&Filter> {
+        self.filter.as_deref()
+    }
+
+    /// Takes back streams of a whole listing that were only counted. The next steps return those
+    /// that then still exist and match.
+    pub fn put_back(&mut self, names: Vec<StreamName>) {
+        self.changed.extend(names.into_iter().map(|name| Changed { name, may_have_left: false }));
+    }
+
+    /// The most streams of one step. A filter returns few of them, and its work ends the step.
+    fn streams_a_step(&self) -> usize {
+        if self.filter.is_some() { Search::STEP_WORK } else { STREAMS_A_STEP }
+    }
 }
 
 impl Feeds {
-    /// The next streams of a response. There may be none although the scan is not finished.
+    /// The next streams of a response. There may be none although the scan is not finished. When
+    /// the result is durable, so are those of all earlier steps.
     pub fn scan(&self, scan: &mut FeedScan) -> DurableResult<Vec<FeedItem>> {
-        let (items, lsn) = if scan.changed.is_empty()
+        let items = if scan.changed.is_empty()
             && let Some(unchecked) = scan.unchecked.take()
         {
             self.check_next(scan, unchecked)
         } else {
-            let count = scan.changed.len().min(STREAMS_A_STEP);
-            self.look_up(scan.changed.drain(..count))
+            self.look_up(scan)
         };
         // A later bucket with the same id may have another owner.
         let refusal = match self.feed_of(&scan.bucket) {
             Ok((feed, _)) if feed == scan.next.feed => {
-                return self.log.when_durable(Ok(items), lsn);
+                return self.log.when_durable(Ok(items), scan.depends_on);
             }
             found => found.err().unwrap_or(Refusal::BucketNotFound),
         };
         self.log.when_durable(Err(refusal), self.shards.bucket_touched(&scan.bucket))
     }
 
-    /// The items of streams that have changed, and the entry that they depend on.
-    fn look_up(&self, names: impl Iterator<Item = StreamName>) -> (Vec<FeedItem>, Lsn) {
-        let mut items = Vec::new();
-        let mut lsn = Lsn::ZERO;
-        for name in names {
-            let shard = self.shards.get(name.shard());
-            lsn = lsn.max(shard.state.touched(&name));
-            items.push(match visible(&shard.state, &name) {
-                Some(stream) => FeedItem::Live(Box::new(stream.metadata())),
-                None => FeedItem::Deleted(name),
-            });
+    /// The items of the next streams that are known to have changed.
+    fn look_up(&self, scan: &mut FeedScan) -> Vec<FeedItem> {
+        let mut step = Step::default();
+        for _ in 0..scan.streams_a_step() {
+            let Some(Changed { name, may_have_left }) = scan.changed.pop_front() else { break };
+            match self.changed_after(&name, None, &mut scan.depends_on) {
+                Some(stream) => step.add(stream, scan.filter(), may_have_left),
+                None if scan.is_whole_listing() => {}
+                None => step.items.push(FeedItem::Deleted(name)),
+            }
+            if step.is_over() {
+                break;
+            }
         }
-        (items, lsn)
+        step.items
     }
 
     /// Checks some of the unchecked streams, and puts the others back into `scan`. Returns those
-    /// that have changed, and the entry that the result depends on.
-    fn check_next(&self, scan: &mut FeedScan, mut unchecked: Unchecked) -> (Vec<FeedItem>, Lsn) {
-        let (page, mut lsn) = self.next_page(&scan.bucket, &unchecked);
-        let mut items = Vec::new();
-        for name in page.names.iter().filter(|name| !unchecked.ended.contains(*name)) {
-            let shard = self.shards.get(name.shard());
-            lsn = lsn.max(shard.state.touched(name));
-            let stream = visible(&shard.state, name);
-            let changed = stream.filter(|stream| Some(stream.touched()) > scan.since);
-            items.extend(changed.map(|stream| FeedItem::Live(Box::new(stream.metadata()))));
+    /// that have changed.
+    fn check_next(&self, scan: &mut FeedScan, mut unchecked: Unchecked) -> Vec<FeedItem> {
+        let Page { names, has_more } = self.next_page(scan, &unchecked);
+        let mut last_of_step = names.last().filter(|_| has_more);
+        let mut step = Step::default();
+        for name in names.iter().filter(|name| !unchecked.ended.contains(*name)) {
+            if let Some(stream) = self.changed_after(name, scan.since, &mut scan.depends_on) {
+                // Only a journal can tell whether the attributes have changed.
+                step.add(stream, scan.filter(), !scan.is_whole_listing());
+                if step.is_over() {
+                    last_of_step = Some(name);
+                    break;
+                }
+            }
         }
         if !scan.is_whole_listing() {
-            scan.changed = self.ended_during_scan(&scan.bucket, &mut unchecked, &items);
+            scan.changed = self.ended_during_scan(&scan.bucket, &mut unchecked, &step.items);
         }
-        if let Some(last) = page.names.last().filter(|_| page.has_more) {
+        if let Some(last) = last_of_step {
             last.local().clone_into(&mut unchecked.after);
             scan.unchecked = Some(unchecked);
         }
-        (items, lsn)
+        step.items
     }
 
-    /// The next names to check, and the entry that they depend on.
-    fn next_page(&self, id: &BucketId, unchecked: &Unchecked) -> (Page, Lsn) {
+    /// The stream of a name, if it exists, and has an entry after `since`. Raises `depends_on` to
+    /// the entry that this result depends on.
+    #[inline]
+    fn changed_after(
+        &self,
+        name: &StreamName,
+        since: Option<Lsn>,
+        depends_on: &mut Lsn,
+    ) -> Option<Box<StreamMetadata>> {
+        let shard = self.shards.get(name.shard());
+        *depends_on = shard.state.touched(name).max(*depends_on);
+        let stream = visible(&shard.state, name).filter(|stream| Some(stream.touched()) > since)?;
+        Some(Box::new(stream.metadata()))
+    }
+
+    /// The next names to check.
+    fn next_page(&self, scan: &mut FeedScan, unchecked: &Unchecked) -> Page {
+        let (id, after) = (&scan.bucket, unchecked.after.as_str());
         match (&unchecked.selection, self.shards.get(id.shard()).state.bucket(id)) {
-            (_, Err(_)) => (Page { names: Vec::new(), has_more: false }, Lsn::ZERO),
+            (_, Err(_)) => Page { names: Vec::new(), has_more: false },
             (Selection::Streams(names), Ok(_)) => {
-                (Page { names: names.iter().cloned().collect(), has_more: false }, Lsn::ZERO)
+                let names = names.iter().filter(|name| name.local() > after);
+                Page { names: names.cloned().collect(), has_more: false }
             }
             (Selection::Prefix(prefix), Ok(bucket)) => {
-                (bucket.page(id, prefix, &unchecked.after, STREAMS_A_STEP), bucket.touched())
+                scan.depends_on = scan.depends_on.max(bucket.touched());
+                bucket.page(id, prefix, after, scan.streams_a_step())
             }
         }
     }
@@ -167,7 +268,7 @@ impl Feeds {
         id: &BucketId,
         unchecked: &mut Unchecked,
         items: &[FeedItem],
-    ) -> VecDeque<StreamName> {
+    ) -> VecDeque<Changed> {
         let newest = self.ended_lsn(id).unwrap_or(Lsn::ZERO);
         if newest <= unchecked.ended_through || unchecked.ended.len() >= ENDED_MAX {
             return VecDeque::new();
@@ -177,7 +278,7 @@ impl Feeds {
         names.retain(|name| name.local() > unchecked.after.as_str());
         names.retain(|name| items.iter().all(|item| item.name() != name));
         names.retain(|name| unchecked.ended.insert(name.clone()));
-        names.into()
+        names.into_iter().map(Changed::ended).collect()
     }
 }
 

@@ -1,5 +1,6 @@
 //! The change feed (`protocol.md` §24). This file has what its tests share.
 
+mod filters;
 pub(crate) mod live;
 mod members;
 mod polls;
@@ -14,10 +15,15 @@ fn feed(query: &str) -> Request {
     get(format!("/-/changes/demo?{query}"))
 }
 
-/// The streams of an answer, sorted, with `-` before those that are gone.
+/// The streams of an answer, sorted, with `-` before those that are gone, and `~` before those
+/// that do not match.
 fn ids(changes: &Value) -> Vec<String> {
     let [ids, states] = ["stream_id", "status"].map(|member| column(&changes["streams"], member));
-    let marked = |(id, state)| format!("{}{id}", if state == "Deleted" { "-" } else { "" });
+    let marked = |(id, state): (&str, &str)| match state {
+        "Deleted" => format!("-{id}"),
+        "Unmatched" => format!("~{id}"),
+        _ => id.to_owned(),
+    };
     let mut ids: Vec<_> = ids.into_iter().zip(states).map(marked).collect();
     ids.sort();
     ids

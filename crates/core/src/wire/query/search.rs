@@ -1,8 +1,12 @@
 //! Selects the streams of a listing by a part of the name, and by an attribute (`protocol.md` §15).
+//! The change feed selects by an attribute in the same way.
 
 use std::collections::BTreeMap;
 
 use crate::json::RawJson;
+
+/// Parsing this many bytes of attributes is as much work as the look at one stream.
+const ATTRIBUTE_BYTES_A_UNIT: usize = 64;
 
 /// The conditions of a search. A stream has to meet both.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -20,9 +24,12 @@ struct Attribute {
 }
 
 impl Search {
+    /// After this much [work](Self::work), a search lets other requests run.
+    pub const STEP_WORK: usize = 500;
+
     /// `attr` is `NAME=VALUE`, or `VALUE` or `=VALUE` for any attribute. An empty parameter counts
     /// as missing.
-    pub(super) fn new(contains: Option<&str>, attr: Option<&str>) -> Self {
+    pub(in crate::wire) fn new(contains: Option<&str>, attr: Option<&str>) -> Self {
         let attribute = attr.filter(|text| !text.is_empty()).map(|text| {
             let (name, value) = text.split_once('=').unwrap_or(("", text));
             Attribute { name: (!name.is_empty()).then(|| name.to_owned()), value: value.to_owned() }
@@ -35,9 +42,10 @@ impl Search {
         self.name_part.is_none() && self.attribute.is_none()
     }
 
-    /// Whether [`Self::matches`] may parse the attributes.
-    pub fn reads_attributes(&self) -> bool {
-        self.attribute.is_some()
+    /// The cost of [`Self::matches`]. The unit is the look at one stream.
+    pub fn work(&self, attributes: Option<&[u8]>) -> usize {
+        let parsed = attributes.filter(|_| self.attribute.is_some()).map_or(0, <[u8]>::len);
+        1 + parsed / ATTRIBUTE_BYTES_A_UNIT
     }
 
     /// Whether it selects the stream with this name and this JSON object of attributes.

@@ -1,6 +1,8 @@
 //! `GET /-/changes/{bucket}` (`protocol.md` §24): the streams that have changed since a token, at
 //! once, by long-poll or as server-sent events.
 
+mod scanner;
+
 use std::collections::VecDeque;
 use std::io;
 use std::sync::Arc;
@@ -11,18 +13,19 @@ use futures_util::future::OptionFuture;
 use futures_util::{StreamExt as _, stream};
 use headwater_contract::{DeletedStream, Either, StreamEntry};
 use headwater_core::access::Action;
-use headwater_core::ids::BucketId;
+use headwater_core::ids::{BucketId, StreamName};
 use headwater_core::invalid::{Invalid, code};
 use headwater_core::refusal::Refusal;
 use headwater_core::state::ClockStep;
-use headwater_core::wire::changes::{After, ChangeToken, ChangesQuery, FeedId, Selection};
+use headwater_core::wire::changes::{After, ChangeToken, ChangesQuery, FeedId, Filter, Selection};
 use headwater_core::wire::query::{self, Live};
 use headwater_core::wire::resume::last_event_id;
 use headwater_core::wire::sse::RETRY;
-use headwater_engine::{FeedItem, FeedScan, FeedWatch};
-use http::{Method, StatusCode};
+use headwater_engine::{FeedItem, FeedWatch};
+use http::Method;
 use tokio::time::Instant;
 
+use self::scanner::Scanner;
 use super::long_poll;
 use super::sse::{self, Piece};
 use crate::api::App;
@@ -57,11 +60,12 @@ pub(crate) async fn get(
     }
     match query.live.filter(|_| head.method == Method::GET) {
         None => {
-            let scan =
-                owner.engine.poll_feed(&bucket, &query.selection, query.after).wait().await??;
-            check_listing(owner, &scan, max_listing(head)?).await?;
+            let ChangesQuery { selection, filter, after, .. } = &query;
+            let polled = owner.engine.poll_feed(&bucket, selection, filter.as_ref(), *after);
+            let mut scanner = Scanner::new(polled.wait().await??);
+            scanner.check_listing(owner, max_listing(head)?).await?;
             let form = EntryForm::of(head, &query);
-            let changes = Changes::begin(owner, &app.budgets, form, &bucket, scan);
+            let changes = Changes::begin(owner, &app.budgets, form, &bucket, scanner);
             Ok(changes.await?.into_reply(owner, app, head))
         }
         Some(Live::LongPoll) => {
@@ -86,36 +90,6 @@ fn max_listing(head: &Head) -> Result<Option<u64>, Invalid> {
     number.transpose().map_err(invalid)
 }
 
-/// Refuses a whole listing with more streams than the client accepts in one answer.
-async fn check_listing(
-    owner: &OwnerHandle,
-    scan: &FeedScan,
-    max: Option<u64>,
-) -> Result<(), Failure> {
-    let Some(max) = max.filter(|_| scan.is_whole_listing()) else { return Ok(()) };
-    let mut scan = scan.clone();
-    let mut count = 0;
-    while !scan.is_finished() {
-        // No step waits for its commit, since the client gets none of these streams.
-        let (Ok(items), _) = owner.engine.feeds.scan(&mut scan).into_parts() else { break };
-        count += items.len() as u64;
-        if count > max {
-            let status = StatusCode::PAYLOAD_TOO_LARGE;
-            let detail = "The listing exceeds max_listing. Get a token with after=now, and then \
-                          list the streams in pages.";
-            return Err(Failure::limit(
-                status,
-                "TOO_MANY_STREAMS",
-                "Too many streams",
-                detail,
-                max,
-            ));
-        }
-        tokio::task::yield_now().await;
-    }
-    Ok(())
-}
-
 /// What the entries of streams show.
 #[derive(Clone)]
 struct EntryForm {
@@ -129,6 +103,9 @@ impl EntryForm {
     }
 
     fn text(&self, owner: &OwnerHandle, item: FeedItem, steps: &[ClockStep]) -> String {
+        let by_name = |status, name: StreamName| {
+            Either::Right(DeletedStream { status, stream_id: name.local().to_owned() })
+        };
         let entry = match item {
             FeedItem::Live(stream) => {
                 let mut attrs = self.with_attributes.then(|| metadata::attributes(&stream));
@@ -139,10 +116,8 @@ impl EntryForm {
                 let entry = metadata::entry(owner, self.principal.as_ref(), &stream, steps);
                 Either::Left(StreamEntry { attrs, ..entry })
             }
-            FeedItem::Deleted(name) => Either::Right(DeletedStream {
-                status: "Deleted",
-                stream_id: name.local().to_owned(),
-            }),
+            FeedItem::Deleted(name) => by_name("Deleted", name),
+            FeedItem::Unmatched(name) => by_name("Unmatched", name),
         };
         respond::json_text(&entry)
     }
@@ -152,7 +127,7 @@ impl EntryForm {
 /// of a bucket.
 struct Changes {
     form: EntryForm,
-    scan: FeedScan,
+    scanner: Scanner,
     /// The rest of the scan's last step.
     unencoded: VecDeque<FeedItem>,
     /// Encoded text that was not sent yet. It is empty after the last piece.
@@ -169,15 +144,20 @@ impl Changes {
         budgets: &Budgets,
         form: EntryForm,
         bucket: &BucketId,
-        scan: FeedScan,
+        scanner: Scanner,
     ) -> Result<Self, Failure> {
+        let scan = &scanner.scan;
         let (bucket, next, complete) = (bucket.as_str(), scan.next, scan.is_whole_listing());
-        let text = format!(
+        let mut text = format!(
             r#"{{"bucket_id":"{bucket}","next":"{next}","complete":{complete},"streams":["#
         );
+        if let Some(filter) = scan.filter() {
+            // This shows a client that the filter was applied.
+            text.insert_str(1, &format!(r#""attr":{},"#, respond::json_text(&filter.text)));
+        }
         let mut changes = Self {
             form,
-            scan,
+            scanner,
             unencoded: VecDeque::new(),
             text,
             has_streams: false,
@@ -192,26 +172,27 @@ impl Changes {
     }
 
     fn is_encoded(&self) -> bool {
-        self.scan.is_finished() && self.unencoded.is_empty()
+        self.scanner.scan.is_finished() && self.unencoded.is_empty()
     }
 
     /// Whether the client learns more than a new token.
     fn has_content(&self) -> bool {
-        self.has_streams || self.scan.is_whole_listing()
+        self.has_streams || self.scanner.scan.is_whole_listing()
     }
 
     /// Adds streams to the text until it is long enough for a piece, or complete.
     async fn encode(&mut self, owner: &OwnerHandle) -> Result<(), Failure> {
         while !self.is_encoded() {
-            if self.text.len() as u64 >= SMALL_BYTES {
-                return Ok(());
+            // Only the first piece shows whether there are streams, however long the filter is.
+            if self.has_streams && self.text.len() as u64 >= SMALL_BYTES {
+                return self.scanner.wait_for_commit().await;
             }
             if self.unencoded.is_empty() {
-                self.unencoded = owner.engine.feeds.scan(&mut self.scan).wait().await??.into();
+                self.unencoded = self.scanner.step(owner).await?.into();
             }
             let steps =
                 if self.unencoded.is_empty() { Vec::new() } else { owner.clock_steps().await? };
-            while self.text.len() < PIECE_BYTES_ENOUGH
+            while (self.text.len() < PIECE_BYTES_ENOUGH || !self.has_streams)
                 && let Some(item) = self.unencoded.pop_front()
             {
                 if std::mem::replace(&mut self.has_streams, true) {
@@ -224,7 +205,7 @@ impl Changes {
             }
         }
         self.text += "]}";
-        Ok(())
+        self.scanner.wait_for_commit().await
     }
 
     /// The next piece. `None` after the last one.
@@ -259,6 +240,7 @@ struct Follower {
     app: Arc<App>,
     form: EntryForm,
     watch: FeedWatch,
+    filter: Option<Arc<Filter>>,
     after: After,
     max_listing: Option<u64>,
     /// The feed of the first poll, and the time of the last one.
@@ -284,6 +266,7 @@ impl Follower {
             _counted: OpenGuard::reader(app.telemetry.worker(), kind, None),
             form: EntryForm::of(head, &query),
             watch: owner.engine.feeds.watch(bucket, query.selection),
+            filter: query.filter,
             after: query.after,
             max_listing: max_listing(head)?,
             polled: None,
@@ -296,15 +279,18 @@ impl Follower {
     /// The changes since the last poll.
     async fn poll(&mut self) -> Result<Changes, Failure> {
         let FeedWatch { bucket, selection, .. } = &self.watch;
-        let scan = self.owner.engine.poll_feed(bucket, selection, self.after).wait().await??;
+        let polled =
+            self.owner.engine.poll_feed(bucket, selection, self.filter.as_ref(), self.after);
+        let scan = polled.wait().await??;
         // The request was authorized for one incarnation of the bucket.
         if self.polled.is_some_and(|(feed, _)| feed != scan.next.feed) {
             return Err(Refusal::BucketNotFound.into());
         }
-        check_listing(&self.owner, &scan, self.max_listing).await?;
-        self.polled = Some((scan.next.feed, Instant::now()));
-        self.after = After::Token(scan.next);
-        Changes::begin(&self.owner, &self.app.budgets, self.form.clone(), bucket, scan).await
+        let (next, mut scanner) = (scan.next, Scanner::new(scan));
+        scanner.check_listing(&self.owner, self.max_listing).await?;
+        self.polled = Some((next.feed, Instant::now()));
+        self.after = After::Token(next);
+        Changes::begin(&self.owner, &self.app.budgets, self.form.clone(), bucket, scanner).await
     }
 
     /// Waits for changes. At `deadline`, returns only a new token. Returns `None` when the server
@@ -395,7 +381,7 @@ impl Events {
             event.as_mut()?.piece(&follower.owner, &follower.app.telemetry).await.ok()??;
         // The id comes last, so that no client resumes after an event that was cut off.
         Some(match event.take_if(|event| event.is_encoded()) {
-            Some(sent) => format!("{start}{piece}\nid:{}\n\n", sent.scan.next),
+            Some(sent) => format!("{start}{piece}\nid:{}\n\n", sent.scanner.scan.next),
             None => format!("{start}{piece}"),
         })
     }

@@ -23,6 +23,11 @@ pub(super) const ROUTES: &[Route] = &[
             ("after", "next of the previous response, or now. Default: the whole listing."),
             PREFIX,
             ("stream", "Only this stream. Can be repeated, and excludes prefix."),
+            (
+                "attr",
+                "NAME=VALUE, or VALUE: only streams with this attribute. One that may have lost \
+                 it has the status Unmatched.",
+            ),
             ATTRS,
             ("max_listing", "Answer 413 instead of a whole listing with more streams."),
             ("live", "long-poll or sse: wait for changes."),

@@ -17,7 +17,10 @@ pub(crate) fn no_timeouts(config: &mut Config) {
 }
 
 /// A long-poll that the server has received, and an SSE response after its first event.
-fn waiting(server: &Headwater, Follower { query, after }: &Follower) -> (Connection, Sse) {
+pub(super) fn waiting(
+    server: &Headwater,
+    Follower { query, after }: &Follower,
+) -> (Connection, Sse) {
     let mut poll = server.connect();
     poll.send(&feed(&format!("{query}&after={after}&live=long-poll")));
     reaches(server, LONG_POLLS, 1.0);

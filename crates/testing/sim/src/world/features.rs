@@ -81,13 +81,15 @@ impl World {
         self.history.restart(model);
         self.workload.add_features();
         self.clients.failure_odds = *rng.pick(&[1, 2, 4, 8]);
-        for _ in 0..FOLLOWERS {
+        for at in 0..FOLLOWERS {
             let bucket = self.workload.buckets[0].clone();
             let selection = match *rng.pick(&[Some(""), Some(""), Some("doc-"), None]) {
                 Some(prefix) => Selection::Prefix(prefix.into()),
                 None => Selection::Streams(self.workload.streams_in(&bucket)),
             };
-            self.clients.followers.push(Follower::new(bucket, selection));
+            // No further random number is drawn, so that known seeds keep their runs.
+            let has_filter = at == FOLLOWERS - 1 && matches!(selection, Selection::Prefix(_));
+            self.clients.followers.push(Follower::new(bucket, selection, has_filter));
         }
     }
 

@@ -1,13 +1,15 @@
 //! Followers of the change feed (`protocol.md` §24). Each builds a listing from responses alone,
-//! and keeps it and its token across crashes and deletions of the bucket.
+//! and keeps it and its token across crashes and deletions of the bucket. With a filter, the listing
+//! has only the streams that match.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::pin::pin;
+use std::sync::Arc;
 use std::task::{Context, Waker};
 
 use headwater_core::ids::{BucketId, Lsn, StreamName};
 use headwater_core::stream::read::StreamMetadata;
-use headwater_core::wire::changes::{After, Selection};
+use headwater_core::wire::changes::{After, Filter, Selection};
 use headwater_engine::{FeedItem, FeedScan, FeedWatch};
 
 use super::World;
@@ -15,9 +17,14 @@ use crate::bug::Bug;
 use crate::history::Key;
 use crate::oracle::{self, Check, violation};
 
+/// A filter, and the only attributes of the workload that match it.
+const FILTER: &str = "n=1";
+const MATCHING: &[u8] = br#"{"n":1}"#;
+
 pub(super) struct Follower {
     bucket: BucketId,
     selection: Selection,
+    filter: Option<Arc<Filter>>,
     after: After,
     listing: BTreeMap<StreamName, StreamMetadata>,
     /// While it is connected, it polls only after a signal.
@@ -38,9 +45,17 @@ struct Response {
 }
 
 impl Follower {
-    pub(super) fn new(bucket: BucketId, selection: Selection) -> Self {
-        let listing = BTreeMap::new();
-        Self { bucket, selection, after: After::Nothing, listing, watch: None, response: None }
+    pub(super) fn new(bucket: BucketId, selection: Selection, has_filter: bool) -> Self {
+        let (filter, listing) = (has_filter.then(|| Filter::new(FILTER)), BTreeMap::new());
+        Self {
+            bucket,
+            selection,
+            filter,
+            after: After::Nothing,
+            listing,
+            watch: None,
+            response: None,
+        }
     }
 
     pub(super) fn disconnect(&mut self) {
@@ -92,14 +107,15 @@ impl World {
         }
         let outdated = self.outdated_streams(at, durable);
         let purges = engine.purges.status().completed;
-        let Follower { bucket, selection, after, watch, .. } = &mut self.clients.followers[at];
+        let Follower { bucket, selection, filter, after, watch, .. } =
+            &mut self.clients.followers[at];
         let is_resumed = watch.is_none() && *after != After::Nothing;
         watch.get_or_insert_with(|| engine.feeds.watch(bucket.clone(), selection.clone()));
         if is_resumed && self.bug == Some(Bug::FeedResumesAtTheEnd) {
             *after = After::Now;
         }
         let exists = self.history.live.has_bucket(bucket);
-        let result = engine.poll_feed(bucket, selection, *after);
+        let result = engine.poll_feed(bucket, selection, filter.as_ref(), *after);
         self.trace.line(format_args!("follower {at} polls {selection:?} after {after:?}"));
         match self.commit_until(result)? {
             Some(Ok(scan)) if exists => {
@@ -129,7 +145,7 @@ impl World {
         for item in &items {
             let (name, metadata) = match item {
                 FeedItem::Live(metadata) => (&metadata.name, Some(&**metadata)),
-                FeedItem::Deleted(name) => (name, None),
+                FeedItem::Deleted(name) | FeedItem::Unmatched(name) => (name, None),
             };
             self.trace.line(format_args!("follower {at} gets {}", name.key()));
             if !self.clients.followers[at].selects(name) {
@@ -138,7 +154,11 @@ impl World {
             if self.history.touched(&[Key::Stream(name.clone())]) > engine.durable_lsn() {
                 return violation!("the feed has shown {} before it was durable", name.key());
             }
-            self.check_feed_entry(name, metadata)?;
+            let exists = self.history.live.visible(name).is_some();
+            if matches!(item, FeedItem::Deleted(_)) == exists {
+                return violation!("the feed has {item:?}; stream exists: {exists}");
+            }
+            self.check_feed_entry(at, name, metadata)?;
         }
         response.items.extend(items);
         self.clients.followers[at].response = Some(response);
@@ -146,7 +166,7 @@ impl World {
     }
 
     fn apply_changes(&mut self, at: usize, response: Response) -> Check {
-        self.check_response(&response)?;
+        self.check_response(at, &response)?;
         let Follower { after, listing, .. } = &mut self.clients.followers[at];
         *after = After::Token(response.scan.next);
         if response.scan.is_whole_listing() {
@@ -156,15 +176,15 @@ impl World {
             match item {
                 FeedItem::Live(metadata) => listing.insert(metadata.name.clone(), *metadata),
                 FeedItem::Deleted(_) if self.bug == Some(Bug::FeedOmitsDeletion) => None,
-                FeedItem::Deleted(name) => listing.remove(&name),
+                FeedItem::Deleted(name) | FeedItem::Unmatched(name) => listing.remove(&name),
             };
         }
         self.check_listing(at, response.durable)
     }
 
     /// Checks that a response has no stream twice, and has each outdated stream, even if that has
-    /// ended during the response.
-    fn check_response(&self, response: &Response) -> Check {
+    /// ended during the response. One that has left a filter meanwhile may follow in the next one.
+    fn check_response(&self, at: usize, response: &Response) -> Check {
         let mut names = BTreeSet::new();
         for item in &response.items {
             if !names.insert(item.name()) {
@@ -176,7 +196,11 @@ impl World {
         if response.scan.is_whole_listing() || may_have_purged {
             return Ok(());
         }
-        match response.outdated.iter().find(|name| !names.contains(name)) {
+        let may_follow = |name: &StreamName| {
+            self.clients.followers[at].filter.is_some()
+                && self.history.touched(&[Key::Stream(name.clone())]) > response.durable
+        };
+        match response.outdated.iter().find(|name| !names.contains(name) && !may_follow(name)) {
             Some(name) => violation!("a response of the feed lacks {}", name.key()),
             None => Ok(()),
         }
@@ -186,14 +210,14 @@ impl World {
     fn check_listing(&self, at: usize, durable: Lsn) -> Check {
         let listing = &self.clients.followers[at].listing;
         self.unchanged_streams(at, durable)
-            .try_for_each(|name| self.check_feed_entry(name, listing.get(name)))
+            .try_for_each(|name| self.check_feed_entry(at, name, listing.get(name)))
     }
 
     /// The streams for which [`Self::check_listing`] would fail.
     fn outdated_streams(&self, at: usize, durable: Lsn) -> BTreeSet<StreamName> {
         let listing = &self.clients.followers[at].listing;
         let is_outdated =
-            |name: &&StreamName| self.check_feed_entry(name, listing.get(*name)).is_err();
+            |name: &&StreamName| self.check_feed_entry(at, name, listing.get(*name)).is_err();
         self.unchanged_streams(at, durable).filter(is_outdated).cloned().collect()
     }
 
@@ -205,10 +229,18 @@ impl World {
             .filter(move |name| self.history.touched(&[Key::Stream((*name).clone())]) <= durable)
     }
 
-    fn check_feed_entry(&self, name: &StreamName, entry: Option<&StreamMetadata>) -> Check {
-        let difference = match (entry, self.history.live.visible(name)) {
+    fn check_feed_entry(
+        &self,
+        at: usize,
+        name: &StreamName,
+        entry: Option<&StreamMetadata>,
+    ) -> Check {
+        let has_filter = self.clients.followers[at].filter.is_some();
+        let stream = self.history.live.visible(name);
+        let listed = stream.filter(|it| !has_filter || it.attributes.as_deref() == Some(MATCHING));
+        let difference = match (entry, listed) {
             (Some(metadata), Some(stream)) => oracle::difference(metadata, false, stream),
-            (Some(_), None) => Some("it still exists".into()),
+            (Some(_), None) => Some("it is still listed".into()),
             (None, Some(_)) => Some("it is missing".into()),
             (None, None) => None,
         };

@@ -1,7 +1,6 @@
 //! Collects the streams of a page in steps, and serves other requests in between. A search filters
 //! the streams in the order of the listing, and ends its page early when its work is used up.
 
-use bytes::Bytes;
 use headwater_core::ids::{BucketId, NodeTime};
 use headwater_core::invalid::Invalid;
 use headwater_core::wire::query::{ListingQuery, Search, StreamOrder};
@@ -10,12 +9,8 @@ use headwater_engine::{Durable, DurableResult, OrderPosition, OrderQuery, Ranked
 use crate::http::Failure;
 use crate::node::OwnerHandle;
 
-/// The work of one search, and of one step of it. The unit is the look at one stream.
+/// The [work](Search::work) of one search.
 const WORK_MAX: usize = 50_000;
-const STEP_WORK: usize = 500;
-
-/// Parsing this many bytes of attributes is one unit of work.
-const ATTRIBUTE_BYTES_A_UNIT: usize = 64;
 
 /// The work of a scan. A request thus makes at most two.
 const SCAN_WORK: usize = WORK_MAX / 2;
@@ -89,15 +84,14 @@ impl<'a> Pager<'a> {
     async fn search(&mut self, search: &Search, wanted: usize) -> Result<Page, Failure> {
         let mut streams = Vec::new();
         loop {
-            let step = self.next(STEP_WORK).await?;
-            let is_last = step.len() < STEP_WORK;
+            let step = self.next(Search::STEP_WORK).await?;
+            let is_last = step.len() < Search::STEP_WORK;
             self.after = step.last().map(Ranked::position);
             for ranked in step {
-                let attributes = ranked.stream.attributes.as_ref();
-                let parsed = attributes.filter(|_| search.reads_attributes()).map_or(0, Bytes::len);
-                self.spend(1 + parsed / ATTRIBUTE_BYTES_A_UNIT).await;
+                let attributes = ranked.stream.attributes.as_deref();
+                self.spend(search.work(attributes)).await;
                 let next = (self.work >= WORK_MAX).then(|| ranked.position());
-                if search.matches(ranked.stream.name.local(), attributes.map(AsRef::as_ref)) {
+                if search.matches(ranked.stream.name.local(), attributes) {
                     streams.push(ranked);
                 }
                 if next.is_some() || streams.len() == wanted {
@@ -112,9 +106,9 @@ impl<'a> Pager<'a> {
 
     /// Counts work, and serves other requests after each step.
     async fn spend(&mut self, work: usize) {
-        let steps = self.work / STEP_WORK;
+        let steps = self.work / Search::STEP_WORK;
         self.work += work;
-        if self.work / STEP_WORK > steps {
+        if self.work / Search::STEP_WORK > steps {
             tokio::task::yield_now().await;
         }
     }
