@@ -5,6 +5,7 @@ use crate::ask::{Ask, Surface};
 use crate::model::{EPOCH_MS, Model, Stream, key, offset};
 use crate::rng::Rng;
 
+pub mod list;
 pub mod mixed;
 mod multi;
 pub mod pool;

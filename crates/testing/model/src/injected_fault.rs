@@ -75,6 +75,8 @@ pub enum InjectedFault {
     AlwaysActive,
     /// The change feed omits deleted streams.
     NoDeletionInFeed,
+    /// The change feed omits the streams that have left a filter.
+    NoUnmatchedInFeed,
     /// Wake events after the first are lost.
     LostEvent,
     /// A wake event is appended twice.
@@ -160,6 +162,9 @@ impl InjectedFault {
         Self::TagWithoutRevision,
         Self::NoRedactedMember,
     ];
+
+    /// The faults that need cases with live lists.
+    pub const LISTS: [Self; 1] = [Self::NoUnmatchedInFeed];
 
     /// Returns the settings that the server gets instead of the model's.
     pub fn settings(self, settings: Settings) -> Settings {
@@ -274,9 +279,10 @@ impl InjectedFault {
                     *status = json!("active");
                 }
             }),
-            Self::NoDeletionInFeed if ask.resource == "changes" => {
+            Self::NoDeletionInFeed | Self::NoUnmatchedInFeed if ask.resource == "changes" => {
+                let lost = if self == Self::NoDeletionInFeed { "Deleted" } else { "Unmatched" };
                 edit(&mut answer.body, "/streams", |all| {
-                    *all = elements(all).filter(|it| it["status"] != "Deleted").cloned().collect();
+                    *all = elements(all).filter(|it| it["status"] != lost).cloned().collect();
                 });
             }
             Self::WrongCode => {

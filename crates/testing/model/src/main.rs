@@ -63,6 +63,9 @@ struct Kind {
     /// Mixed cases with many forks and redactions, and every form of read around each redaction.
     #[arg(long, conflicts_with_all = ["mixed", "usage", "split", "keys", "pools"])]
     redactions: bool,
+    /// Mixed cases with many changes of attributes, and followers of the feed with filters.
+    #[arg(long, conflicts_with_all = ["mixed", "usage", "split", "keys", "pools", "redactions"])]
+    lists: bool,
     /// Random requests in a case [default: 40, or 100 with one of the flags above].
     #[arg(long)]
     steps: Option<u64>,
@@ -81,6 +84,7 @@ impl Kind {
             (self.keys, Workload::Keys),
             (self.pools, Workload::Pools),
             (self.redactions, Workload::Redactions),
+            (self.lists, Workload::Lists),
         ];
         flags.into_iter().find_map(|(is_set, workload)| is_set.then_some(workload))
     }

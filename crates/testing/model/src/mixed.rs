@@ -17,6 +17,7 @@ use crate::rng::Rng;
 mod case;
 mod host;
 mod keys;
+mod lists;
 mod progress;
 mod redactions;
 mod split;
@@ -40,6 +41,8 @@ pub enum Workload {
     Keys,
     /// Like `Mixed` or `Pools`, with many forks and redactions, and all forms of read around them.
     Redactions,
+    /// Like `Mixed` or `Pools`, with many changes of attributes, and followers with filters.
+    Lists,
 }
 
 /// The result of [`run`].
@@ -92,6 +95,7 @@ fn run_case(
         Workload::Usage => usage::step,
         Workload::Keys => keys::step,
         Workload::Redactions => redaction_step,
+        Workload::Lists => list_step,
     };
     let result = steps.try_for_each(|number| {
         let rng = &mut rng(number);
@@ -140,6 +144,11 @@ fn pool_step(case: &mut Case, rng: &mut Rng<'_>) -> Result<(), String> {
 
 fn redaction_step(case: &mut Case, rng: &mut Rng<'_>) -> Result<(), String> {
     case.write_or_redact(rng)?;
+    if case.scope.has_pools { pool_step(case, rng) } else { step(case, rng) }
+}
+
+fn list_step(case: &mut Case, rng: &mut Rng<'_>) -> Result<(), String> {
+    case.write_and_follow(rng)?;
     if case.scope.has_pools { pool_step(case, rng) } else { step(case, rng) }
 }
 

@@ -8,8 +8,10 @@ use serde_json::Value;
 
 use super::Workload;
 use super::host::{ROOT_KEY, SteppedHost, Stop};
+use super::lists::LiveList;
 use crate::ask::{Ask, Body, Expect};
 use crate::check::{self, Answer, check};
+use crate::generate::list::LISTS;
 use crate::generate::mixed::Scope;
 use crate::injected_fault::InjectedFault;
 use crate::model::{Access, Deliveries, EPOCH_MS, Key, Model, Settings, frames, offset};
@@ -36,6 +38,7 @@ pub(super) struct Case {
     receivers: [Receiver; 3],
     fault: Option<InjectedFault>,
     pub(super) saved: Option<Saved>,
+    pub(super) lists: [LiveList; LISTS.len()],
     /// Whether a request on a subscription was sent since the last check of deliveries.
     has_changed_subscription: bool,
 }
@@ -59,9 +62,11 @@ impl Case {
         let replies = [&[Done][..], &[Accepted], &[Failed, Done, Failed, Failed, Failed, Accepted]];
         let receivers = replies.map(Receiver::start);
         let urls = receivers.each_ref().map(Receiver::url);
-        let has_pools =
-            workload == Workload::Pools || (workload == Workload::Redactions && rng.one_in(2));
-        let scope = Scope { is_base: rng.one_in(5), has_pools, urls };
+        let may_have_pools = matches!(workload, Workload::Redactions | Workload::Lists);
+        let has_pools = workload == Workload::Pools || (may_have_pools && rng.one_in(2));
+        // Only buckets have a change feed.
+        let is_base = rng.one_in(5) && workload != Workload::Lists;
+        let scope = Scope { is_base, has_pools, urls };
         model.settings.producers = rng.one_in(3).then_some(1);
         model.settings.access = if log_id % 5 < 3 { Access::Keys } else { Access::Open };
         if workload == Workload::Keys {
@@ -84,6 +89,7 @@ impl Case {
             receivers,
             fault,
             saved: None,
+            lists: Default::default(),
             has_changed_subscription: false,
         }
     }

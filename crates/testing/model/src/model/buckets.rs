@@ -2,6 +2,7 @@
 
 use serde_json::json;
 
+use super::metadata::{matches_filter, with_filter};
 use super::retention::Rule;
 use super::{Answer, Model, feed, parse_number};
 use crate::ask::{Ask, Body, Expect};
@@ -63,6 +64,7 @@ impl Model {
                 *bucket == ask.bucket
                     && !stream.deleted
                     && id.starts_with(prefix)
+                    && matches_filter(ask, &stream.attributes)
                     && ask.param("after").is_none_or(|after| id.as_str() > after)
             })
             .map(|((_, id), stream)| stream.entry_for(ask, id))
@@ -71,14 +73,15 @@ impl Model {
         entries.truncate(limit);
         let last = entries.last().filter(|_| has_more).map(|entry| entry["stream_id"].clone());
         let mut expect = Expect::empty(200).with("content-type", "application/json");
-        expect.body = Body::Json(json!({
+        let page = json!({
             "bucket_id": ask.bucket,
             "prefix": prefix,
             "stream_count": entries.len(),
             "streams": entries,
             "next_cursor": last,
             "has_more": has_more,
-        }));
+        });
+        expect.body = Body::Json(with_filter(ask, page));
         Ok(expect)
     }
 }

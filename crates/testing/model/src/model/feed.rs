@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use serde_json::{Value, json};
 
+use super::metadata::{matches_filter, with_filter};
 use super::{Model, live};
 use crate::ask::{ANY, Ask, Expect};
 
@@ -12,10 +13,8 @@ pub(super) type BucketCopy = BTreeMap<String, Value>;
 
 /// The members of a response. [`Model::learn_changes`] checks their values.
 pub(super) fn changes(ask: &Ask) -> Expect {
-    Expect::json(
-        200,
-        json!({ "bucket_id": ask.bucket, "next": ANY, "complete": ANY, "streams": ANY }),
-    )
+    let body = json!({ "bucket_id": ask.bucket, "next": ANY, "complete": ANY, "streams": ANY });
+    Expect::json(200, with_filter(ask, body))
 }
 
 impl Model {
@@ -29,8 +28,12 @@ impl Model {
         let mut reported = Vec::new();
         for entry in body["streams"].as_array().ok_or("the changes have no streams")? {
             let name = entry["stream_id"].as_str().unwrap_or_default();
-            let deleted = json!({ "stream_id": name, "status": "Deleted" });
-            let wanted = streams.get(name).map_or(deleted, |stream| stream.entry_for(ask, name));
+            let wanted = match streams.get(name) {
+                Some(it) if matches_filter(ask, &it.attributes) => it.entry_for(ask, name),
+                _ if body["complete"] == true => return Err(format!("{entry} is in no listing")),
+                Some(_) => json!({ "stream_id": name, "status": "Unmatched" }),
+                None => json!({ "stream_id": name, "status": "Deleted" }),
+            };
             if *entry != wanted || !is_selected(name) || reported.contains(&name) {
                 return Err(format!(
                     "the change {entry} is not selected, repeated, or not {wanted}"
@@ -47,12 +50,15 @@ impl Model {
             None => return Err("the changes without a token are not complete".to_owned()),
         };
         for name in before.keys().chain(now.keys()).filter(|name| is_selected(name)) {
-            if before.get(name) != now.get(name) && !reported.contains(&name.as_str()) {
+            let [old, new] = [before, &now]
+                .map(|copy| copy.get(name).filter(|it| matches_filter(ask, &it["attributes"])));
+            if old != new && !reported.contains(&name.as_str()) {
                 return Err(format!("the change of {name} is missing"));
             }
             self.coverage.count("feed reports an ended stream", !now.contains_key(name));
         }
-        if ask.param("prefix").or(ask.param("stream")).is_none() {
+        // A live list continues with its own tokens, whatever it selects.
+        if ask.param("prefix").or(ask.param("stream")).is_none() || ask.param("attr").is_some() {
             self.feed_tokens.push((body["next"].as_str().ok_or("no token")?.to_owned(), now));
         }
         Ok(())
@@ -63,7 +69,9 @@ impl Model {
             let mut entry = stream.entry(name);
             entry["retention_waits_for"].take();
             let snapshot = stream.snapshot.as_ref().map(|it| (&it.digest, it.is_placeholder));
-            (name.to_owned(), json!([entry, snapshot, stream.attributes]))
+            let seen =
+                json!({ "entry": entry, "snapshot": snapshot, "attributes": stream.attributes });
+            (name.to_owned(), seen)
         });
         copies.collect()
     }

@@ -4,6 +4,26 @@ use serde_json::{Value, json};
 
 use super::{Life, Stream, identity, offset};
 use crate::ask::{Ask, Expect};
+use crate::json::elements;
+
+/// Whether a listing or a change feed selects a stream with these attributes.
+pub(super) fn matches_filter(ask: &Ask, attributes: &Value) -> bool {
+    let Some(filter) = ask.param("attr") else { return true };
+    let (name, wanted) = filter.split_once('=').unwrap_or(("", filter));
+    let is_wanted =
+        |value: &Value| value.as_str().map_or_else(|| value.to_string(), str::to_owned) == wanted;
+    let members = attributes.as_object().into_iter().flatten();
+    let mut named = members.filter(|(member, _)| name.is_empty() || *member == name);
+    named.any(|(_, value)| is_wanted(value) || elements(value).any(is_wanted))
+}
+
+/// A listing and a change feed repeat their filter.
+pub(super) fn with_filter(ask: &Ask, mut body: Value) -> Value {
+    if let Some(filter) = ask.param("attr") {
+        body["attr"] = filter.into();
+    }
+    body
+}
 
 impl Stream {
     /// The answer to HEAD.

@@ -121,13 +121,22 @@ fn redaction_cases_agree_and_reach_every_counted_situation() {
     assert!(reached == 10 || (is_quick() && reached > 0), "{counts:#?}");
 }
 
+#[test]
+fn followers_with_filters_have_the_rows_of_the_filtered_listing() {
+    let Coverage(counts) = agree_on_cases(Workload::Lists, 1, if is_quick() { 1 } else { 6 });
+    let of_lists = counts.iter().filter(|(situation, _)| situation.starts_with("list: "));
+    let reached = of_lists.filter(|(_, cases)| **cases > 0).count();
+    assert!(reached == 5 || (is_quick() && reached > 0), "{counts:#?}");
+}
+
 /// The same cases pass without a fault.
 #[test]
 fn mixed_cases_detect_every_injected_fault() {
     let of_mixed = InjectedFault::MIXED.map(|fault| (Workload::Mixed, fault));
     let of_pools = InjectedFault::POOLS.map(|fault| (Workload::Pools, fault));
     let of_redactions = InjectedFault::REDACTIONS.map(|fault| (Workload::Redactions, fault));
-    let faults = of_mixed.into_iter().chain(of_pools).chain(of_redactions);
+    let of_lists = InjectedFault::LISTS.map(|fault| (Workload::Lists, fault));
+    let faults = of_mixed.into_iter().chain(of_pools).chain(of_redactions).chain(of_lists);
     for (workload, fault) in faults.step_by(stride()) {
         let plan = Plan { seed: 1, steps: mixed::STEPS, fault: Some(fault) };
         assert!(
