@@ -31,9 +31,12 @@ pub struct Changes {
     pub streams: Vec<StreamEntry>,
     /// The names of streams that are gone.
     pub deleted: Vec<String>,
+    /// The names of streams that exist, but do not match the filter of
+    /// [`AsyncBucket::changes_by_attr`]. Drop their rows, if you have any.
+    pub unmatched: Vec<String>,
     /// The token with which to continue.
     pub next: String,
-    /// Whether `streams` has all streams that exist.
+    /// Whether `streams` has all selected streams.
     pub complete: bool,
 }
 
@@ -44,6 +47,7 @@ struct FeedPage<'a> {
     streams: Vec<RawJson<&'a str>>,
     next: String,
     complete: bool,
+    attr: Option<String>,
 }
 
 /// The members that show how to read an entry.
@@ -59,24 +63,39 @@ fn is_present<'de, D: Deserializer<'de>>(member: D) -> Result<bool, D::Error> {
     IgnoredAny::deserialize(member).map(|_| true)
 }
 
-impl Changes {
-    fn parse(json: &[u8], needs_attrs: bool) -> Result<Self> {
-        let FeedPage { streams: entries, next, complete } = response::json(json)?;
-        let (mut streams, mut deleted) = (Vec::new(), Vec::new());
+/// The parameters that a response has to honour. A server that does not know one ignores it.
+#[derive(Default)]
+struct Options {
+    attr: Option<String>,
+    has_attrs: bool,
+}
+
+impl Options {
+    fn parse(&self, json: &[u8]) -> Result<Changes> {
+        let FeedPage { streams: entries, next, complete, attr } = response::json(json)?;
+        if self.attr.is_some() && attr.is_none() {
+            return Err(HeadwaterError::outdated_server("filtered change feed", "0.15"));
+        }
+        let (mut streams, mut deleted, mut unmatched) = (Vec::new(), Vec::new(), Vec::new());
         for RawJson(entry) in entries {
             let Change { stream_id, status, has_attrs } = response::json(entry.as_bytes())?;
-            if status == "Deleted" {
-                deleted.push(stream_id);
-            } else if needs_attrs && !has_attrs {
-                return Err(HeadwaterError::outdated_server("attributes in its change feed"));
-            } else {
-                streams.push(response::json(entry.as_bytes())?);
+            match status.as_str() {
+                "Deleted" => deleted.push(stream_id),
+                "Unmatched" => unmatched.push(stream_id),
+                _ if self.has_attrs && !has_attrs => {
+                    let missing = "attributes in its change feed";
+                    return Err(HeadwaterError::outdated_server(missing, "0.13"));
+                }
+                _ => streams.push(response::json(entry.as_bytes())?),
             }
         }
-        Ok(Self { streams, deleted, next, complete })
+        Ok(Changes { streams, deleted, unmatched, next, complete })
     }
+}
 
-    /// A stream that was deleted and created again is then in both lists.
+impl Changes {
+    /// A stream that was deleted and created again is then in both lists. Only a feed without a
+    /// filter is merged.
     fn merge(&mut self, later: Self) {
         let changed = later.streams.iter().map(|entry| &entry.stream_id);
         let outdated: HashSet<_> = changed.chain(&later.deleted).collect();
@@ -97,7 +116,15 @@ impl AsyncBucket {
     /// Like [`Self::changes`], with the [attributes](StreamEntry::attrs) of each stream. Together
     /// with [`ATTRS`](crate::VersionedState::ATTRS), a live list needs no further request.
     pub fn changes_with_attrs(&self, after: Option<&str>, prefix: &str) -> Items<Changes> {
-        Feed { has_attrs: true, ..Feed::new(self, after, prefix) }.into_items()
+        let options = Options { attr: None, has_attrs: true };
+        Feed { options, ..Feed::new(self, after, prefix) }.into_items()
+    }
+
+    /// Like [`Self::changes_with_attrs`], for the streams with an attribute such as `status=failed`,
+    /// as in [`Self::list_by_attr`]. `after` has to come from changes with the same filter.
+    pub fn changes_by_attr(&self, attr: &str, after: Option<&str>, prefix: &str) -> Items<Changes> {
+        let options = Options { attr: Some(attr.to_owned()), has_attrs: true };
+        Feed { options, ..Feed::new(self, after, prefix) }.into_items()
     }
 
     /// Yields all changes that wait for the reader as one item, so that it reads them in a group.
@@ -119,7 +146,7 @@ struct Feed {
     prefix: String,
     after: Option<String>,
     max_listing: Option<&'static str>,
-    has_attrs: bool,
+    options: Options,
     merges_backlog: bool,
     /// The events that a task receives.
     connection: Option<(mpsc::Receiver<Vec<u8>>, CancelOnDrop)>,
@@ -136,7 +163,7 @@ impl Feed {
             prefix: prefix.to_owned(),
             after: after.map(str::to_owned),
             max_listing: None,
-            has_attrs: false,
+            options: Options::default(),
             merges_backlog: false,
             connection: None,
             has_answered: false,
@@ -159,10 +186,10 @@ impl Feed {
             && !events.is_closed()
             && let Some(event) = events.recv().await
         {
-            let mut changes = Changes::parse(&event, self.has_attrs)?;
+            let mut changes = self.options.parse(&event)?;
             let backlog = if self.merges_backlog { events.len() } else { 0 };
             for later in iter::from_fn(|| events.try_recv().ok()).take(backlog) {
-                changes.merge(Changes::parse(&later, self.has_attrs)?);
+                changes.merge(self.options.parse(&later)?);
             }
             return Ok(changes);
         }
@@ -184,7 +211,7 @@ impl Feed {
         if !catches_up && !self.session.pauses.has(&self.route) {
             match sse::open(self.request(), "changes").await {
                 Ok(Some((first, events))) => {
-                    let changes = Changes::parse(&first, self.has_attrs)?;
+                    let changes = self.options.parse(&first)?;
                     let (sender, receiver) = mpsc::channel(MAX_QUEUED_EVENTS);
                     self.connection =
                         Some((receiver, CancelOnDrop::spawn(receive(events, sender))));
@@ -197,7 +224,7 @@ impl Feed {
             }
         }
         let request = self.request().long_poll(self.has_answered && !catches_up);
-        Ok(Changes::parse(request.attempt().await?.body(), self.has_attrs)?)
+        Ok(self.options.parse(request.attempt().await?.body())?)
     }
 
     fn request(&self) -> Request {
@@ -206,7 +233,8 @@ impl Feed {
             .query("prefix", self.prefix.as_str())
             .query("after", self.after.as_deref())
             .query("max_listing", self.max_listing)
-            .query("attrs", self.has_attrs.then_some("true"))
+            .query("attr", self.options.attr.as_deref())
+            .query("attrs", self.options.has_attrs.then_some("true"))
     }
 }
 

@@ -183,8 +183,10 @@ impl HeadwaterError {
     }
 
     /// The error for a response that lacks a member, without which a result would be wrong.
-    pub(crate) fn outdated_server(missing: &str) -> Self {
-        Self::bad_connection(format!("the server sends no {missing}: upgrade it to 0.13 or later"))
+    pub(crate) fn outdated_server(missing: &str, since: &str) -> Self {
+        Self::bad_connection(format!(
+            "the server sends no {missing}: upgrade it to {since} or later"
+        ))
     }
 
     /// Names the stream of a refusal. An outage is not about one stream, so its error names none.

@@ -12,6 +12,7 @@ import { startDriver } from "./driver.mjs"
 import following from "./following.mjs"
 import intermediaries from "./intermediaries.mjs"
 import joining from "./joining.mjs"
+import lists from "./lists.mjs"
 import methods from "./methods.mjs"
 import { newCertificate } from "./nginx.mjs"
 import ordering from "./ordering.mjs"
@@ -34,6 +35,7 @@ const TABLE = {
   methods,
   retries,
   following,
+  lists,
   appending,
   joining,
   ordering,

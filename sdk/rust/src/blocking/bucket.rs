@@ -86,6 +86,16 @@ impl Bucket {
         self.runner.iterate(self.inner.changes_with_attrs(after, prefix))
     }
 
+    /// The changes of the streams with an attribute: see [`AsyncBucket::changes_by_attr`].
+    pub fn changes_by_attr(
+        &self,
+        attr: &str,
+        after: Option<&str>,
+        prefix: &str,
+    ) -> impl Iterator<Item = Result<Changes>> + use<> {
+        self.runner.iterate(self.inner.changes_by_attr(attr, after, prefix))
+    }
+
     /// The new messages of many streams: see [`AsyncBucket::follow`].
     ///
     /// ```no_run

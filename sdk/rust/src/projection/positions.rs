@@ -33,7 +33,9 @@ impl Resumption {
     /// Raises the offset to the end of what a fork has inherited.
     pub(super) fn skip_inherited(&mut self, entry: &StreamEntry) -> Result<()> {
         let fork_offset = match entry.inherited {
-            Inherited::Unknown => return Err(HeadwaterError::outdated_server("offsets of forks")),
+            Inherited::Unknown => {
+                return Err(HeadwaterError::outdated_server("offsets of forks", "0.13"));
+            }
             Inherited::Nothing => return Ok(()),
             Inherited::UpTo(offset) => offset,
         };

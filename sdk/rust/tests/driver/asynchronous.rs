@@ -128,6 +128,14 @@ pub(crate) async fn run(client: &AsyncHeadwater, call: &Call) -> Result<Value> {
             }
             Value::Null
         }
+        "changes_by_attr" => {
+            let mut feed =
+                client.bucket(&call.bucket)?.changes_by_attr(&call.attr, None, &call.prefix);
+            while let Some(changes) = feed.next().await {
+                call.send_rows(&changes?);
+            }
+            Value::Null
+        }
         "state_update" => {
             let handle = state_handle(client, call, &call.path)?;
             json!(*handle.update(call.key.as_deref(), call.decide()).await?.state)

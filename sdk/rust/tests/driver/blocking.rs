@@ -97,6 +97,14 @@ pub(crate) fn run(client: &Headwater, call: &Call, cancellation: &Cancellation) 
             }
             Value::Null
         }
+        "changes_by_attr" => {
+            for changes in
+                client.bucket(&call.bucket)?.changes_by_attr(&call.attr, None, &call.prefix)
+            {
+                call.send_rows(&changes?);
+            }
+            Value::Null
+        }
         "state_update" => {
             let handle = state_handle(client, call, &call.path)?.with_cancellation(cancellation);
             json!(*handle.update(call.key.as_deref(), call.decide())?.state)

@@ -42,6 +42,7 @@ pub(crate) struct Call {
     pub(crate) offset: Option<String>,
     pub(crate) bucket: String,
     pub(crate) prefix: String,
+    pub(crate) attr: String,
     pub(crate) to: String,
     pub(crate) tokens: Vec<String>,
     pub(crate) silent: bool,
@@ -263,6 +264,16 @@ impl Call {
 
     pub(crate) fn send_changes(&self, changes: &Changes) {
         self.send("item", &changes.streams.iter().map(|it| it.stream_id.as_str()).collect());
+    }
+
+    pub(crate) fn send_rows(&self, changes: &Changes) {
+        let Changes { streams, complete, unmatched, deleted, .. } = changes;
+        let rows: Map<_, _> =
+            streams.iter().map(|it| (it.stream_id.clone(), json!(it.attrs))).collect();
+        let item = json!({
+            "complete": complete, "streams": rows, "unmatched": unmatched, "deleted": deleted,
+        });
+        self.send("item", &item);
     }
 
     pub(crate) fn send_delivery(&self, Delivery { stream, batch, alarm, .. }: &Delivery) {
