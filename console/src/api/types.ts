@@ -157,6 +157,8 @@ export interface components {
             stream: string;
         };
         Changes: {
+            /** @description The parameter attr, if the request had it. */
+            attr?: string;
             bucket_id: string;
             /** @description Whether this is the whole listing. */
             complete: boolean;
@@ -195,8 +197,11 @@ export interface components {
             max_subscriptions: number | null;
         };
         DeletedStream: {
-            /** @enum {string} */
-            status: "Deleted";
+            /**
+             * @description Unmatched: the stream exists, but does not match the parameter attr.
+             * @enum {string}
+             */
+            status: "Deleted" | "Unmatched";
             stream_id: string;
         };
         DiscardedRange: {
