@@ -120,8 +120,8 @@ impl AsyncBucket {
         Feed { options, ..Feed::new(self, after, prefix) }.into_items()
     }
 
-    /// Like [`Self::changes_with_attrs`], for the streams with an attribute such as `status=failed`,
-    /// as in [`Self::list_by_attr`]. `after` has to come from changes with the same filter.
+    /// Like [`Self::changes_with_attrs`], for the streams with an attribute such as
+    /// `status=failed`, as in [`Self::list_by_attr`]. `after` has to come from the same filter.
     pub fn changes_by_attr(&self, attr: &str, after: Option<&str>, prefix: &str) -> Items<Changes> {
         let options = Options { attr: Some(attr.to_owned()), has_attrs: true };
         Feed { options, ..Feed::new(self, after, prefix) }.into_items()

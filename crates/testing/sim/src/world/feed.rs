@@ -1,6 +1,6 @@
 //! Followers of the change feed (`protocol.md` §24). Each builds a listing from responses alone,
-//! and keeps it and its token across crashes and deletions of the bucket. With a filter, the listing
-//! has only the streams that match.
+//! and keeps it and its token across crashes and deletions of the bucket. With a filter, the
+//! listing has only the streams that match.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::pin::pin;
