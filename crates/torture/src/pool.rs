@@ -25,6 +25,7 @@ use crate::world::World;
 /// The bucket of the inboxes and sessions.
 pub const BUCKET: &str = "pool";
 const SUBSCRIPTION: &str = "/-/subscriptions/pool/workers";
+const NAME_CLAIM: &str = "/-/pools/workers/claim";
 
 const INBOXES: usize = 8;
 const INBOX_PREFIX: &str = "inbox-";

@@ -2,6 +2,7 @@
 
 mod outages;
 mod poison_streams;
+mod rotation;
 
 use headwater_core::command::Body;
 use headwater_core::content::ContentType;
@@ -40,17 +41,20 @@ fn subscribe(engine: &Engine, id: &str, links: &str) -> SubscriptionName {
 
 fn subscribe_in(engine: &Engine, bucket: &BucketId, id: &str, links: &str) -> SubscriptionName {
     let body = format!(r#"{{"type":"webhook",{links},"webhook":{{"url":"http://localhost"}}}}"#);
-    let body = body.as_bytes();
+    let name = SubscriptionName::new(bucket.clone(), id).unwrap();
+    subscribe_with(engine, &name, body.as_bytes());
+    name
+}
+
+fn subscribe_with(engine: &Engine, name: &SubscriptionName, body: &[u8]) {
     let definition = Definition {
-        config: SubscriptionBody::parse(bucket, body).unwrap().config().unwrap(),
+        config: SubscriptionBody::parse(name.bucket(), body).unwrap().config().unwrap(),
         created_at: NodeTime(0),
         secret: Secret([0; 32]),
         server_url: String::new(),
     };
-    let name = SubscriptionName::new(bucket.clone(), id).unwrap();
-    engine.subscriptions.create(&name, definition.into(), Vec::new(), None).unwrap();
+    engine.subscriptions.create(name, definition.into(), Vec::new(), None).unwrap();
     engine.commit().unwrap();
-    name
 }
 
 /// Creates a stream with a message that is not durable yet.

@@ -10,6 +10,9 @@ pub const ANY: &str = "<any>";
 /// In an expected JSON body: any value.
 pub const UNCHECKED: &str = "<unchecked>";
 
+/// In place of the verb of a pool: the claim on all pools of its name.
+pub const NAME_CLAIM: &str = "name-claim";
+
 /// One of the three URL surfaces.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Surface {
@@ -123,6 +126,9 @@ impl Ask {
     /// The path as it is sent. On the base surface, two of three requests on a stream have encoded
     /// slashes: the one in its name, or all.
     pub fn path(&self) -> String {
+        if let Some(((_, name), NAME_CLAIM)) = self.subscription() {
+            return format!("/-/pools/{name}/claim");
+        }
         let path = self.at(&self.resource);
         let below = path.strip_prefix("/v1/stream/").filter(|_| self.stream.is_some());
         match (below, (path.len() + self.query.len() + self.headers.len() + self.body.len()) % 3) {

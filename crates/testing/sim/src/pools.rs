@@ -10,7 +10,7 @@
 //! Only requests change an alarm, and none rings early, even if the clock is set (`alarms.rs`). In
 //! the end, workers must be able to finish all work, and each alarm must have rung.
 //!
-//! Gaps: only one claim waits at a time, the length of a delay is not checked, and no request has
+//! Gaps: only one bucket has a pool, only one claim waits at a time, the length of a delay is not checked, and no request has
 //! enough appends for two groups.
 
 mod alarms;
@@ -44,7 +44,7 @@ use crate::page_loads::failed;
 use crate::world::{Report, guarded};
 
 /// The rare events that a few seeds must reach.
-pub const EVENTS: [&str; 25] = [
+pub const EVENTS: [&str; 26] = [
     "ack: a lease of an earlier term",
     "ack: a turn ends early",
     "ack: a turn fails after progress",
@@ -58,6 +58,7 @@ pub const EVENTS: [&str; 25] = [
     "change: a leased stream is unlinked",
     "change: a seek ends a lease",
     "claim: a stream after its delay",
+    "claim: by name",
     "claim: only an alarm is due",
     "claim: waits while paused",
     "clock: set back with a due alarm",

@@ -5,7 +5,9 @@ use headwater_plain_http::Request;
 use serde_json::{Value, json};
 
 use super::alarms::{NO_ALARM, now_ms};
-use super::{INBOXES, Pool, SUBSCRIPTION, WORK, inbox_no, session_path, tail_in};
+use super::{
+    BUCKET, INBOXES, NAME_CLAIM, Pool, SUBSCRIPTION, WORK, inbox_no, session_path, tail_in,
+};
 use crate::attempt::{Attempt, expect};
 use crate::client::Client;
 use crate::events::Link;
@@ -110,11 +112,15 @@ impl<'a> PoolWorker<'a> {
     fn claim(&self, world: &World, client: &mut Client) -> Attempt<Option<Wake>> {
         let acked: Vec<_> = (0..INBOXES).map(|no| self.pool.with(no, |it| it.acked)).collect();
         let body = json!({"worker": "torture", "limit": 1});
-        let request = Request::new("POST", format!("{SUBSCRIPTION}/claim")).json(&body);
-        let answer = expect(client, &request, &[200])?.json();
+        // The workers of one pool and of all pools of its name serve it together.
+        let is_by_name = world.counted("leases") % 2 == 1;
+        let path = if is_by_name { NAME_CLAIM.to_owned() } else { format!("{SUBSCRIPTION}/claim") };
+        let answer = expect(client, &Request::new("POST", path).json(&body), &[200])?.json();
         let (wake, alarm) = match answer["wakes"].as_array().map(Vec::as_slice) {
             Some([]) => return Ok(None),
-            Some([wake]) => (Wake::of(wake, &acked)?, wake["alarm_at_ms"].as_u64()),
+            Some([wake]) if !is_by_name || wake["bucket_id"] == BUCKET => {
+                (Wake::of(wake, &acked)?, wake["alarm_at_ms"].as_u64())
+            }
             _ => breach!("invalid wakes: {answer}")?,
         };
         world.count("leases", 1);

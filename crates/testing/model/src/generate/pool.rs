@@ -4,15 +4,16 @@ use serde_json::{Value, json};
 
 use super::scope::{STREAMS, Scope};
 use super::{head, place};
-use crate::ask::Ask;
+use crate::ask::{Ask, NAME_CLAIM};
 use crate::json::text;
 use crate::model::{Key, Model, Stream, Subscription, offset};
 use crate::rng::Rng;
 
-/// A claim that does not wait.
+/// A claim that does not wait. The worker `y` serves the pools of all buckets.
 pub fn claim(scope: &Scope, id: &str, worker: &str, limit: u64) -> Ask {
     let body = json!({ "worker": worker, "limit": limit });
-    let mut ask = scope.request("POST", &format!("{id}/claim"), &body);
+    let verb = if worker == "y" && !scope.is_base { NAME_CLAIM } else { "claim" };
+    let mut ask = scope.request("POST", &format!("{id}/{verb}"), &body);
     head(&mut ask, "Prefer", "wait=0".to_owned());
     ask
 }

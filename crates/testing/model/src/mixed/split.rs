@@ -4,9 +4,10 @@
 use headwater_core::ids::BucketId;
 use headwater_core::split::{Side, SplitStep};
 use headwater_core::values::{Cluster, Split, SplitPhase};
+use serde_json::{Value, json};
 
 use super::case::Case;
-use crate::ask::Expect;
+use crate::ask::{ANY, Expect, NAME_CLAIM};
 use crate::check::check;
 use crate::generate;
 use crate::rng::Rng;
@@ -69,6 +70,12 @@ impl Case {
             self.host.deliver()?;
             let (ask, mut expect) =
                 (generate::mixed::ask(rng, &self.model, &self.scope), refusal.clone());
+            if ask.subscription().is_some_and(|(_, verb)| verb == NAME_CLAIM) {
+                // It is not about one bucket, and only leaves that out.
+                let mut none = json!({ "wakes": [], "streams": {}, "ready": ANY });
+                (none["cluster"], none["neighbors"]) = (Value::Null, json!([]));
+                expect = Expect::json(200, none).with("preference-applied", "wait=0");
+            }
             expect.headers.retain(|(name, _)| ask.method != "HEAD" || *name != "content-type");
             let answer = self.send(&ask, &expect)?;
             // A malformed request may be refused for that.

@@ -4,7 +4,7 @@ use serde_json::Value;
 
 use super::identity::{accepts_earlier_revision, replaced};
 use super::{Answer, Model, key};
-use crate::ask::{Ask, Body, Expect, Surface};
+use crate::ask::{Ask, Body, Expect, NAME_CLAIM, Surface};
 use crate::check;
 
 impl Model {
@@ -57,6 +57,9 @@ impl Model {
                 let has_claim = verb == "ack" && body.get("streams").is_some();
                 if has_claim {
                     self.learn_first_messages(&key.0, &body, &answer.body)?;
+                }
+                if verb == NAME_CLAIM {
+                    self.learn_messages_by_bucket(&key.0, &body, &answer.body)?;
                 }
                 self.learn_subscription(ask, &key, verb, body)
             }

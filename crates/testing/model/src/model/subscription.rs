@@ -6,12 +6,13 @@ use std::ops::RangeInclusive;
 use serde_json::{Value, json};
 
 use super::{EPOCH_MS, Key, Live, Model, Stream, live, offset};
-use crate::ask::{ANY, Ask, Expect, UNCHECKED};
+use crate::ask::{ANY, Ask, Expect, NAME_CLAIM, UNCHECKED};
 use crate::json::elements;
 
 mod alarms;
 mod delivery;
 mod expiries;
+mod name_claim;
 mod pool;
 mod pool_worker;
 mod requests;
@@ -202,6 +203,7 @@ impl Model {
         verb: &str,
         body: Value,
     ) -> Result<(), String> {
+        let body = if verb == NAME_CLAIM { Self::as_claim_of_pool(key, body)? } else { body };
         let Some(found) = self.subscriptions.get_mut(key) else { return Ok(()) };
         let live = live(&self.streams, &key.0);
         if !found.is_pool() {
@@ -209,7 +211,7 @@ impl Model {
         }
         let request: Value = serde_json::from_slice(&ask.body).unwrap_or_default();
         let claim = match verb {
-            "claim" => &request,
+            "claim" | NAME_CLAIM => &request,
             "ack" if request["claim"].is_object() => &request["claim"],
             _ => return found.check_pool_entry(&body, &live),
         };
@@ -224,7 +226,10 @@ impl Model {
             pool_number: found.pool.number,
             json: wake.clone(),
         }));
-        found.learn_claim((claim, &body["wakes"]), &live, self.now, &mut self.coverage)
+        let has_wakes = elements(&body["wakes"]).next().is_some();
+        self.coverage.count("pool: claim by name gets a wake", verb == NAME_CLAIM && has_wakes);
+        found.learn_claim((claim, &body["wakes"]), &live, self.now, &mut self.coverage)?;
+        body["ready"].as_bool().map_or(Ok(()), |is_ready| found.check_ready(is_ready, self.now))
     }
 
     /// The lowest cursor on a stream, and its subscription.

@@ -7,7 +7,7 @@ use headwater_core::ids::Offset;
 use headwater_core::refusal::{Refusal, SubscriptionRefusal};
 use headwater_core::subscription::{Ack, AlarmChange, PoolClaim, Position, TurnFailure, Update};
 use headwater_core::values::Tail;
-use headwater_engine::{AckedLeases, Acknowledged, Durable, DurableResult, PoolWake};
+use headwater_engine::{AckedLeases, Acknowledged, Durable, DurableResult, EngineError, PoolWake};
 
 use super::Bug;
 use super::history::Wake;
@@ -97,11 +97,16 @@ impl Term {
     }
 
     fn claim(&mut self) -> Check {
-        let (subscriptions, before) = (Arc::clone(&self.engine.subscriptions), self.new_claim()?);
-        let Ok(waiting) = subscriptions.begin_claim(&pool_name()) else {
-            return violation!("a claim does not find the pool");
+        let (subscriptions, mut before) =
+            (Arc::clone(&self.engine.subscriptions), self.new_claim()?);
+        let claimed = if before.generation % 2 == 1 {
+            self.claim_by_name(&mut before)
+        } else {
+            let Ok(waiting) = subscriptions.begin_claim(&pool_name()) else {
+                return violation!("a claim does not find the pool");
+            };
+            subscriptions.claim_streams(&waiting, &before.claim)
         };
-        let claimed = subscriptions.claim_streams(&waiting, &before.claim);
         self.check_log(&Allowed::changes())?;
         let (wakes, durable) = match claimed.map(|it| it.map(DurableResult::into_parts)) {
             Ok(Some((Ok(wakes), durable))) => (wakes, durable),
@@ -117,6 +122,25 @@ impl Term {
             self.reply_with(when_durable(Ok(()), durable), wakes);
         }
         Ok(())
+    }
+
+    /// The same claim on all pools of its name.
+    fn claim_by_name(
+        &mut self,
+        before: &mut BeforeClaim,
+    ) -> Result<Option<DurableResult<Vec<PoolWake>>>, EngineError> {
+        let subscriptions = &self.engine.subscriptions;
+        let waiting = subscriptions.begin_name_claim(pool_name().id().into());
+        let wakes = subscriptions.claim_by_name(&waiting, &before.claim, |_| Ok(()))?.wakes;
+        // The fence of a split leaves the pool out, for some time beyond its end.
+        if self.engine.placement().is_some() {
+            before.fewest = 0;
+        }
+        if wakes.is_empty() {
+            return Ok(None);
+        }
+        self.count("claim: by name");
+        Ok(Some(self.engine.log.after_whole_log(Ok(wakes))))
     }
 
     fn new_claim(&mut self) -> Check<BeforeClaim> {

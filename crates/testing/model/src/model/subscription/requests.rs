@@ -3,8 +3,8 @@
 use serde_json::{Value, json};
 
 use super::pool::End;
-use super::{Subscription, alarms, invalid, pool_worker};
-use crate::ask::{ANY, Ask, Expect, UNCHECKED};
+use super::{Subscription, alarms, invalid, name_claim, pool_worker};
+use crate::ask::{ANY, Ask, Expect, NAME_CLAIM, UNCHECKED};
 use crate::json::{elements, text};
 use crate::model::{Answer, Key, Live, Model, Stream, live};
 
@@ -35,6 +35,7 @@ impl Model {
             }
             ("POST", "streams") => found.link(&body, &live),
             ("POST", "seek") => found.seek(&cursors?, &live, now),
+            ("POST", NAME_CLAIM) => name_claim::claim(&body),
             ("POST", "claim") if found.is_pool() => pool_worker::claim(&body),
             ("POST", _) if found.is_pool() => {
                 found.acknowledge_wakes((ask, &body), &self.wakes, &live, now, &mut self.coverage)
