@@ -369,6 +369,9 @@ class Operation:
     async def do_work(self):
         await result(self.subscribed.work(**self.processing()))
 
+    async def do_work_on_pools(self):
+        await result(self.headwater.pools(self.subscription).work(**self.processing()))
+
     async def do_process_webhook(self):
         wake = await result(self.headwater.verify_webhook(self.body, self.signature))
         await result(self.subscribed.process(wake, **self.processing()))
@@ -379,6 +382,8 @@ class Operation:
         async def handle(stream_id, batch):
             if failures:
                 raise failures.pop()
+            if self.op == "work_on_pools":
+                stream_id = f"{batch.bucket}/{stream_id}"
             item = {"stream": stream_id, "messages": self.outgoing(batch.messages)}
             if batch.alarm:
                 item["alarm"] = (batch.alarm - EPOCH) // timedelta(milliseconds=1)
@@ -394,9 +399,9 @@ class Operation:
             if self.handler_url:
                 await result(self.fetch(f"{self.handler_url}/{stream_id}"))
 
-        def report(_, error):
+        def report(place, error):
             if self.report_errors:
-                reply(id=self.id, item={"error": str(error)})
+                reply(id=self.id, item={"error": str(error), "place": place})
 
         limits = {it: self.request[it] for it in ("concurrency", "max_batch") if it in self.request}
         return {"handler": self.handler(handle), "on_error": report, **limits}

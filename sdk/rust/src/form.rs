@@ -221,6 +221,7 @@ fn of_route(method: &str, segments: &[&str]) -> Form {
         [""] | ["-", "console" | "app", ..] => Form::Any,
         ["-", "subscriptions", _, rest @ ..]
         | ["v1", "stream", "__ds", "subscriptions", rest @ ..] => of_subscriptions(method, rest),
+        ["-", "pools", _, "claim"] if method == "POST" => Form::Object("wakes"),
         ["-", rest @ ..] | ["v1", "stream", "__ds", rest @ ..] => of_server(method, rest),
         ["v1", "stream", path @ ..] => {
             of_stream(method, path.split(|segment| *segment == "~").nth(1).unwrap_or_default())

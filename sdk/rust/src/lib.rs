@@ -76,8 +76,8 @@ mod writer;
 pub use answer::{AnswerDecoder, AnswerEvent, AsyncAnswer, EndReason};
 pub use append::{AppendOptions, Appended};
 pub use blocking::{
-    Answer, Bootstrap, Bucket, Headwater, RawBody, RawRequest, StateCache, StateHandle, Stream,
-    Subscription, Writer, update_all_blocking,
+    Answer, Bootstrap, Bucket, Headwater, Pools, RawBody, RawRequest, StateCache, StateHandle,
+    Stream, Subscription, Writer, update_all_blocking,
 };
 pub use bootstrap::AsyncBootstrap;
 pub use bucket::{AsyncBucket, ListOptions, StreamEntry};
@@ -100,8 +100,8 @@ pub use state::{
 };
 pub use stream::{AsyncStream, CreateOptions, Head, Link};
 pub use subscription::{
-    AsyncSubscription, Delivery, LinkedStream, RetryAfter, SubscriptionConfig, SubscriptionInfo,
-    Wake, WorkOptions,
+    AsyncPools, AsyncSubscription, Delivery, LinkedStream, RetryAfter, SubscriptionConfig,
+    SubscriptionInfo, Wake, WorkOptions,
 };
 pub use transport::{HttpClient, ResponseBody, ResponseFuture};
 pub use writer::AsyncWriter;

@@ -3,12 +3,14 @@
 mod alarm;
 mod batches;
 mod claim;
+mod clusters;
 mod combiner;
 mod delays;
 mod grant;
 mod options;
 mod pool;
 mod pool_acks;
+mod pools;
 mod processing;
 mod pull_wake;
 mod report;
@@ -26,6 +28,7 @@ use serde::{Deserialize, Deserializer};
 use serde_json::{Value, json};
 
 pub use self::options::WorkOptions;
+pub use self::pools::AsyncPools;
 pub use self::processing::Delivery;
 pub use self::retry_after::RetryAfter;
 pub use self::webhook::Wake;
@@ -51,6 +54,8 @@ pub struct AsyncSubscription {
     scope: String,
     id: String,
     path: String,
+    /// Only inside [`AsyncPools`].
+    is_of_all_buckets: bool,
 }
 
 /// The configuration of a new subscription. It needs a pattern or streams.
@@ -218,7 +223,8 @@ impl AsyncBucket {
 impl AsyncSubscription {
     fn new(session: &Session, scope: &str, id: &str) -> Result<Self> {
         let path = format!("{}/{}", collection(scope), segment(id)?);
-        Ok(Self { session: session.clone(), scope: scope.to_owned(), id: id.to_owned(), path })
+        let (session, scope, id) = (session.clone(), scope.to_owned(), id.to_owned());
+        Ok(Self { session, scope, id, path, is_of_all_buckets: false })
     }
 
     /// Creates the subscription, unless it exists with the same configuration. A pool compares

@@ -6,6 +6,7 @@ import { Keys } from "./keys.js"
 import { Session } from "./session.js"
 import { unlessAborted } from "./signals.js"
 import { Stream, type StreamOptions } from "./stream.js"
+import { Pools } from "./subscriptions/pools.js"
 import { Subscription } from "./subscriptions/subscription.js"
 import type { Wake } from "./subscriptions/wake.js"
 import { WebhookVerifier } from "./subscriptions/webhook.js"
@@ -56,6 +57,11 @@ export class Headwater {
   /** A subscription to streams below `/v1/stream`. For those of a bucket, see `Bucket`. */
   subscription(id: string): Subscription {
     return new Subscription(this.#connection, "", id)
+  }
+
+  /** The pools that have this name, in all buckets, so that one worker can serve them. */
+  pools(name: string): Pools {
+    return new Pools(this.#connection, name)
   }
 
   /**

@@ -48,6 +48,7 @@ export type {
   StreamOptions,
 } from "./stream.js"
 export type { Handler, ProcessOptions, WorkBatch, WorkOptions } from "./subscriptions/context.js"
+export type { Pools } from "./subscriptions/pools.js"
 export { RetryAfter } from "./subscriptions/retry-after.js"
 export type {
   Subscription,

@@ -77,7 +77,8 @@ function operations(request, signal, emit) {
     return handles.get(name)
   }
   let handlerCalls = 0
-  async function handler({ id, messages, alarm, setAlarm }) {
+  async function handler({ bucket, id: name, messages, alarm, setAlarm }) {
+    const id = request.op === "work_on_pools" ? `${bucket}/${name}` : name
     if (request.fail_once && handlerCalls++ === 0) throw new Error("the first call fails")
     emit({ stream: id, messages: shown({ messages }), alarm: alarm?.getTime() })
     // For a message or the time of an alarm, `alarms` has the next alarm in microseconds, or null.
@@ -93,7 +94,9 @@ function operations(request, signal, emit) {
     const response = request.handler_url && (await fetch(`${request.handler_url}/${id}`))
     if (response?.status === 500) throw new Error("the handler fails")
   }
-  const onError = (error) => request.report_errors && emit({ error: `${error}` })
+  const onError = (error, { bucket, id, cluster }) =>
+    request.report_errors &&
+    emit({ error: `${error}`, place: cluster ?? (bucket ? `${bucket}/${id}` : id) })
   const { concurrency, max_batch: maxBatch } = request
   const processing = { signal, onError, concurrency, maxBatch, contentType }
   return {
@@ -258,6 +261,7 @@ function operations(request, signal, emit) {
     link_stream: () => subscription().link([request.stream]),
     unlink_stream: () => subscription().unlink(request.stream),
     work: () => subscription().work(handler, processing),
+    work_on_pools: () => client.pools(request.subscription).work(handler, processing),
     async process_webhook() {
       const wake = await client.verifyWebhook(request.body, request.signature)
       await subscription().process(wake, handler, processing)

@@ -35,6 +35,7 @@ from ._results import (
 from ._state.definition import Loaded, StateDefinition, Updated, UpdatedAll
 from ._stream import AsyncStream
 from ._subscriptions.failure import RetryAfter
+from ._subscriptions.pools import AsyncPools
 from ._subscriptions.subscription import AsyncSubscription
 from ._write.create import CreateOptions
 from ._write.writer import AsyncWriter
@@ -47,7 +48,7 @@ if TYPE_CHECKING:
     from ._blocking.runs import Run, RunStore
     from ._blocking.state import StateHandle
     from ._blocking.stream import Stream
-    from ._blocking.subscription import Subscription
+    from ._blocking.subscription import Pools, Subscription
     from ._blocking.writer import Writer
     from ._runs.format import EndReason, RunEnd, RunEvent, RunResumed
     from ._runs.run import AsyncRun
@@ -62,6 +63,7 @@ __all__ = [
     "AsyncBootstrap",
     "AsyncBucket",
     "AsyncHeadwater",
+    "AsyncPools",
     "AsyncRun",
     "AsyncRunStore",
     "AsyncStateHandle",
@@ -87,6 +89,7 @@ __all__ = [
     "Key",
     "Link",
     "Loaded",
+    "Pools",
     "Response",
     "RetryAfter",
     "Run",
@@ -122,7 +125,7 @@ _IMPORTED_ON_USE = {
     "._blocking.runs": ("Run", "RunStore"),
     "._blocking.state": ("StateHandle",),
     "._blocking.stream": ("Stream",),
-    "._blocking.subscription": ("Subscription",),
+    "._blocking.subscription": ("Pools", "Subscription"),
     "._blocking.writer": ("Writer",),
     "._runs.format": ("EndReason", "RunEnd", "RunEvent", "RunResumed"),
     "._runs.run": ("AsyncRun",),

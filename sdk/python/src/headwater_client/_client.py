@@ -24,6 +24,7 @@ from ._revocation import revoke
 from ._runtime import Runtime
 from ._session import RETRY_SECONDS, Session
 from ._stream import AsyncStream
+from ._subscriptions.pools import AsyncPools
 from ._subscriptions.subscription import AsyncSubscription, list_subscriptions
 from ._subscriptions.webhooks import WebhookVerifier
 from ._unset import UNSET
@@ -125,6 +126,10 @@ class AsyncHeadwater:
     def subscription(self, subscription_id: str) -> AsyncSubscription:
         """A handle of a subscription to streams below `v1/stream/`. Sends no request."""
         return AsyncSubscription(self._session, None, subscription_id)
+
+    def pools(self, name: str) -> AsyncPools:
+        """A handle of the pools that have this name, in all buckets. Sends no request."""
+        return AsyncPools(self._session, name)
 
     def subscriptions(self) -> AsyncGenerator[SubscriptionInfo, None]:
         """The subscriptions to streams below `v1/stream/`, without their streams."""

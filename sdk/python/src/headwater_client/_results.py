@@ -75,6 +75,8 @@ class Batch:
     record: int | None = field(default=None, compare=False, kw_only=True)
     """In a JSON stream, the number of the first message, counted from 0, or of the next one if the
     batch is empty. The batches of a bootstrap have none. `==` ignores it."""
+    bucket: str | None = field(default=None, compare=False, repr=False, kw_only=True)
+    """In the handler of a subscription, the stream's bucket, if it has one. `==` ignores it."""
     lease: str | None = field(default=None, compare=False, repr=False, kw_only=True)
     """In the handler of a pool, the stream's lease, for `Bucket.with_lease`. `==` ignores it."""
     attempt: int | None = field(default=None, compare=False, repr=False, kw_only=True)

@@ -6,7 +6,7 @@ use std::time::Duration;
 use http::{Method, Response};
 use tokio::task::spawn_blocking;
 
-use super::{Bucket, RawRequest, Runner, Stream, Subscription};
+use super::{Bucket, Pools, RawRequest, Runner, Stream, Subscription};
 use crate::cancellation::Cancellation;
 use crate::client::AsyncHeadwater;
 use crate::credentials::Credentials;
@@ -164,6 +164,11 @@ impl Headwater {
     /// A handle of a subscription of the base surface. Sends no request.
     pub fn subscription(&self, id: &str) -> Result<Subscription> {
         Ok(Subscription { inner: self.inner.subscription(id)?, runner: self.runner.clone() })
+    }
+
+    /// A handle of the pools that have this name, in all buckets. Sends no request.
+    pub fn pools(&self, name: &str) -> Result<Pools> {
+        Ok(Pools(Subscription { inner: self.inner.pools(name)?.0, runner: self.runner.clone() }))
     }
 
     /// The subscriptions of the base surface. Fetches pages as they are needed.

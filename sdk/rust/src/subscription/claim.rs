@@ -18,7 +18,17 @@ const BUSY_CLAIM_TIME: Duration = Duration::from_millis(500);
 /// `None` if there is nothing to claim, or after a stop. A stop lets an attempt end unless that
 /// waits for messages, because its response can have leases that the worker has to release.
 pub(super) async fn claim<T: DeserializeOwned>(request: Request, stop: &Stop) -> Result<Option<T>> {
-    let mut retry = request.session.retry(Patience::Unlimited);
+    claim_with(request, Patience::Unlimited, stop, |body| response::json(body)).await
+}
+
+/// Like [`claim`], with a limit for the retries and a parser.
+pub(super) async fn claim_with<T>(
+    request: Request,
+    patience: Patience,
+    stop: &Stop,
+    parse: fn(&[u8]) -> Result<T>,
+) -> Result<Option<T>> {
+    let mut retry = request.session.retry(patience);
     loop {
         let attempt = Box::pin(request.attempt());
         let attempt = if request.waits() {
@@ -27,7 +37,7 @@ pub(super) async fn claim<T: DeserializeOwned>(request: Request, stop: &Stop) ->
             Some(stop.limit(attempt.map(Ok)).await?)
         };
         let Some(attempt) = attempt else { return Ok(None) };
-        match attempt.and_then(|response| Ok(response::json(response.body())?)) {
+        match attempt.and_then(|response| Ok(parse(response.body())?)) {
             Ok(claimed) => return Ok(Some(claimed)),
             Err(failure) if failure.error.has_code(&NOTHING_TO_CLAIM) => return Ok(None),
             Err(failure) => match stop.interrupt(retry.wait(failure)).await {

@@ -1,5 +1,6 @@
 //! What a claim or a webhook grants, and how its reports reach the server.
 
+use std::borrow::Cow;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -33,6 +34,8 @@ pub(super) enum Holding {
 
 pub(super) struct LeasedStream {
     pub(super) lease: Lease,
+    /// Only in a worker of many buckets.
+    pub(super) bucket_id: Option<String>,
     pub(super) attempt: u64,
     pub(super) received_at: Instant,
     pub(super) alarm_at_ms: Option<u64>,
@@ -63,12 +66,18 @@ impl Grant {
         self.stream().map(|stream| &stream.lease)
     }
 
+    /// How an error names a stream.
+    pub(super) fn label<'a>(&self, stream: &'a str) -> Cow<'a, str> {
+        let bucket = self.stream().and_then(|leased| leased.bucket_id.as_ref());
+        bucket.map_or(stream.into(), |bucket| format!("{bucket}/{stream}").into())
+    }
+
     /// Whether the refusal of a report says that the wake is over.
     pub(super) fn is_ended_by(&self, refusal: &HeadwaterError) -> bool {
         refusal.has_code(match self.holding {
             Holding::Subscription(_) => &[ENDED_CODE, "TOKEN_INVALID", "TOKEN_EXPIRED"],
             // Here `TOKEN_INVALID` is about the client's credential, which can be renewed.
-            Holding::Stream(_) => &[ENDED_CODE, "SUBSCRIPTION_NOT_FOUND"],
+            Holding::Stream(_) => &[ENDED_CODE, "SUBSCRIPTION_NOT_FOUND", "BUCKET_NOT_FOUND"],
         })
     }
 

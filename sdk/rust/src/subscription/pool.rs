@@ -1,10 +1,11 @@
-//! The worker of a pool: one claim for its free slots, and one stream in each other slot.
+//! The worker of pools: claims for its free slots, and one stream in each other slot.
 //!
-//! The last ack of a turn claims the next stream for its slot, so a busy worker needs no claims.
+//! With one pool, the last ack of a turn claims the next stream for its slot, so a busy worker needs no claims.
 
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
 use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt as _, StreamExt as _};
 use http::Method;
@@ -20,21 +21,70 @@ use super::options::Stop;
 use super::pool_acks::PoolWake;
 use super::processing::{Delivery, Processor};
 use super::slot_requests::{NextWake, SlotRequests};
-use crate::error::{BoxError, Result};
+use crate::error::{BoxError, HeadwaterError, Result};
 use crate::retry::FIRST_DELAY;
 
 /// The server's limit.
-const MAX_WAKES_PER_CLAIM: usize = 500;
+pub(super) const MAX_WAKES_PER_CLAIM: usize = 500;
 
 #[derive(Deserialize)]
 struct Claimed {
     wakes: Vec<PoolWake>,
 }
 
+/// Where a worker gets its wakes.
+pub(super) trait Claims {
+    /// Begins the claims for which there are slots. With `None`, the worker claims nothing more.
+    fn begin(&mut self, free_slots: Option<usize>);
+
+    /// The end of the next claim, or `None` if none is open. It may be cancelled.
+    fn next(&mut self) -> impl Future<Output = Option<ClaimEnd>> + Send;
+
+    /// The pool of a wake, and the requests that its turns share.
+    fn pool_of(&mut self, wake: &PoolWake) -> Result<(AsyncSubscription, Arc<SlotRequests>)>;
+}
+
+pub(super) enum ClaimEnd {
+    Wakes(Vec<PoolWake>),
+    /// This cluster has failed, and the others go on.
+    Failed(String, HeadwaterError),
+    Fatal(HeadwaterError),
+}
+
+pub(super) struct OnePool<'a> {
+    pool: &'a AsyncSubscription,
+    worker: &'a str,
+    stop: &'a Stop,
+    requests: Arc<SlotRequests>,
+    open: FuturesUnordered<BoxFuture<'a, Result<Vec<PoolWake>>>>,
+}
+
+impl<'a> OnePool<'a> {
+    pub(super) fn new(pool: &'a AsyncSubscription, worker: &'a str, stop: &'a Stop) -> Self {
+        let requests = Arc::new(SlotRequests::new(pool, worker, stop));
+        Self { pool, worker, stop, requests, open: FuturesUnordered::new() }
+    }
+}
+
+impl Claims for OnePool<'_> {
+    fn begin(&mut self, free_slots: Option<usize>) {
+        if let Some(free_slots) = free_slots.filter(|free| *free > 0 && self.open.is_empty()) {
+            self.open.push(Box::pin(claim_wakes(self.pool, self.worker, free_slots, self.stop)));
+        }
+    }
+
+    async fn next(&mut self) -> Option<ClaimEnd> {
+        Some(self.open.next().await?.map_or_else(ClaimEnd::Fatal, ClaimEnd::Wakes))
+    }
+
+    fn pool_of(&mut self, _: &PoolWake) -> Result<(AsyncSubscription, Arc<SlotRequests>)> {
+        Ok((self.pool.clone(), self.requests.clone()))
+    }
+}
+
 /// After a stop or an error, it claims nothing more, and returns when all slots are free.
 pub(super) async fn work<H, F, R>(
-    pool: &AsyncSubscription,
-    worker: &str,
+    mut claims: impl Claims,
     processor: &Processor<H, R>,
 ) -> Result<()>
 where
@@ -42,9 +92,8 @@ where
     F: Future<Output = Result<(), BoxError>>,
     R: FnMut(&str, BoxError),
 {
-    let requests = Arc::new(SlotRequests::new(pool, worker, &processor.stop));
     // It ends with its result, and with the next wake of its slot.
-    let take_turn = |wake: PoolWake, may_claim: bool| {
+    let take_turn = |wake: PoolWake, (subscription, requests), may_claim: bool| {
         let (refill, mut next) = oneshot::channel();
         let leased = LeasedStream {
             lease: wake.lease.as_str().into(),
@@ -53,11 +102,13 @@ where
             alarm_at_ms: wake.alarm_at_ms,
             alarm_due: wake.alarm_due,
             first_page: wake.first_page.into(),
-            requests: requests.clone(),
-            refill: may_claim.then_some(refill).into(),
+            requests,
+            // The next stream of a worker of many buckets is that of the next bucket.
+            refill: (may_claim && wake.bucket_id.is_none()).then_some(refill).into(),
+            bucket_id: wake.bucket_id,
         };
         let grant = Grant {
-            subscription: pool.clone(),
+            subscription,
             claimed_for: Some(Duration::from_millis(wake.lease_ttl_ms)),
             holding: Holding::Stream(Box::new(leased)),
         };
@@ -66,19 +117,20 @@ where
             (result, next.try_recv().ok().and_then(NextWake::take))
         })
     };
-    let (mut turns, mut open_claim) = (FuturesUnordered::new(), FuturesUnordered::new());
+    let mut turns = FuturesUnordered::new();
     let mut outcome = Ok(());
     loop {
         let free_slots = processor.limits.concurrency.saturating_sub(turns.len());
         let may_claim = outcome.is_ok() && !processor.stop.is_requested();
-        if may_claim && free_slots > 0 && open_claim.is_empty() {
-            open_claim.push(claim_wakes(pool, worker, free_slots, &processor.stop));
-        }
+        claims.begin(may_claim.then_some(free_slots));
         let (mut wakes, mut ended) = (Vec::new(), None);
         tokio::select! {
-            Some(claimed) = open_claim.next() => match claimed {
-                Ok(claimed) => wakes = claimed,
-                Err(error) => outcome = outcome.and(Err(error)),
+            Some(end) = claims.next() => match end {
+                ClaimEnd::Wakes(claimed) => wakes = claimed,
+                ClaimEnd::Failed(cluster, error) => {
+                    processor.report(&cluster, Some(error.into()));
+                }
+                ClaimEnd::Fatal(error) => outcome = outcome.and(Err(error)),
             },
             Some(turn) = turns.next() => ended = Some(turn),
             else => return outcome,
@@ -88,7 +140,12 @@ where
             outcome = outcome.and(result);
             wakes.extend(next);
         }
-        turns.extend(wakes.into_iter().map(|wake| take_turn(wake, outcome.is_ok())));
+        for wake in wakes {
+            match claims.pool_of(&wake) {
+                Ok(pool) => turns.push(take_turn(wake, pool, outcome.is_ok())),
+                Err(error) => outcome = outcome.and(Err(error)),
+            }
+        }
     }
 }
 

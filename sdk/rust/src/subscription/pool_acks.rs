@@ -18,6 +18,8 @@ use crate::retry::Patience;
 
 #[derive(Deserialize)]
 pub(super) struct PoolWake {
+    /// Only from a claim on the pools of all buckets.
+    pub(super) bucket_id: Option<String>,
     pub(super) lease: String,
     pub(super) attempt: u64,
     pub(super) lease_ttl_ms: u64,
@@ -110,14 +112,19 @@ fn parse(body: &[u8], reports: usize) -> Result<Outcome> {
     if results.len() != reports {
         return Err(HeadwaterError::bad_connection("the response has no result for each wake"));
     }
-    let entries = streams.into_iter().filter_map(|raw| Entry::decode(raw).ok());
-    let mut pages: HashMap<_, _> = entries.map(|entry| (entry.stream, entry.batch)).collect();
-    for wake in &mut wakes {
-        wake.first_page = wake.streams.first().and_then(|linked| pages.remove(&linked.stream)?);
-    }
+    add_first_pages(&mut wakes, streams);
     let result = |WakeResult { status, code, detail, next_wake, skipped }| match status {
         ..300 => Ok(Acknowledged { next_wake, skipped }),
         _ => Err(refusal(status, code, detail.unwrap_or_default(), None)),
     };
     Ok((results.into_iter().map(result).collect(), wakes))
+}
+
+/// The wakes and the entries are all of one bucket.
+pub(super) fn add_first_pages(wakes: &mut [PoolWake], streams: Vec<RawEntry<'_>>) {
+    let entries = streams.into_iter().filter_map(|raw| Entry::decode(raw).ok());
+    let mut pages: HashMap<_, _> = entries.map(|entry| (entry.stream, entry.batch)).collect();
+    for wake in wakes {
+        wake.first_page = wake.streams.first().and_then(|linked| pages.remove(&linked.stream)?);
+    }
 }

@@ -31,6 +31,8 @@ const TURN_TIME: Duration = Duration::from_secs(1);
 #[derive(Debug, Clone)]
 #[non_exhaustive]
 pub struct Delivery {
+    /// The stream's bucket. It is empty on the base surface.
+    pub bucket: String,
     /// The stream's name.
     pub stream: String,
     /// Its messages. The batch has a gap if messages before them were discarded.
@@ -172,7 +174,7 @@ where
             return processed;
         }
         let Turn { reservation, unfinished_streams } = turn;
-        let name = &linked.stream;
+        let (name, label) = (&linked.stream, grant.label(&linked.stream));
         let delivered = self.deliver(reservation, linked, &mut processed.has_more).await;
         let mut note = |result| match result {
             Ok(()) => None,
@@ -188,20 +190,20 @@ where
         // A handler that fails at a stop has not failed for its messages.
         let is_stall = grant.lease().is_some() && !self.stop.is_requested();
         let failure = error.as_deref().filter(|_| is_stall).map(|error| Failure::of(error));
-        let mut has_failed = self.report(name, error);
+        let mut has_failed = self.report(&label, error);
         let is_done = unfinished_streams.load(Ordering::Relaxed) == 1;
         let saved = self.stop.limit(reservation.save(name, is_done, failure)).await;
         processed.has_more |= matches!(saved, Ok(Some(_)));
         let refusal = note(saved.map(drop).map_err(Failed::Request));
         let failure = refusal.as_deref().filter(|_| is_stall).map(|error| Failure::of(error));
-        has_failed |= self.report(name, refusal);
+        has_failed |= self.report(&label, refusal);
         if failure.is_some() {
             // The server has refused the ack, for example for its alarm, and keeps the lease.
             drop(self.stop.limit(reservation.save(name, is_done, failure)).await);
         }
         if processed.lost.is_some() {
             warn(format_args!(
-                "the lease of {name} was lost, so its batch comes again if it is pending"
+                "the lease of {label} was lost, so its batch comes again if it is pending"
             ));
         }
         if let Some((delays, key)) = delays {
@@ -214,7 +216,7 @@ where
     }
 
     /// Returns whether there is an error.
-    fn report(&self, stream: &str, error: Option<BoxError>) -> bool {
+    pub(super) fn report(&self, stream: &str, error: Option<BoxError>) -> bool {
         error.map(|error| (self.on_error.lock())(stream, error)).is_some()
     }
 
@@ -245,9 +247,12 @@ where
                 return Ok(());
             }
             let due = *began.get_or_insert_with(Instant::now) + TURN_TIME;
-            self.report(name, batch.gap.as_ref().map(|gap| loss(name, gap).into()));
+            if let Some(gap) = &batch.gap {
+                self.report(&grant.label(name), Some(loss(name, gap).into()));
+            }
             let mut ack = Ack::after(&batch, linked);
             let delivery = Delivery {
+                bucket: grant.subscription.scope.trim_start_matches('/').to_owned(),
                 stream: name.clone(),
                 batch,
                 lease: grant.lease().cloned(),

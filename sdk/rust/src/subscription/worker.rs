@@ -1,6 +1,8 @@
 //! Runs the worker that fits the type of a subscription.
 
-use super::options::WorkOptions;
+use super::clusters::Clusters;
+use super::options::{Limits, WorkOptions};
+use super::pool::OnePool;
 use super::processing::{Delivery, Processor, cancellable};
 use super::{AsyncSubscription, SubscriptionInfo, pool, pull_wake};
 use crate::error::{BoxError, HeadwaterError, Result};
@@ -82,13 +84,17 @@ impl AsyncSubscription {
     where
         F: Future<Output = Result<(), BoxError>>,
     {
-        let work = |limits, stop| async move {
+        let work = |limits: Limits, stop| async move {
             let processor = Processor::new(handler, on_error, limits, stop);
+            if self.is_of_all_buckets {
+                let clusters = Clusters::new(self, worker, &processor.stop, limits.concurrency);
+                return pool::work(clusters, &processor).await;
+            }
             let info = self.info_request().patience(Patience::Unlimited);
             let Some(info) = processor.stop.interrupt(info.json()).await else { return Ok(()) };
             match info? {
                 SubscriptionInfo { is_pool: true, .. } => {
-                    pool::work(self, worker, &processor).await
+                    pool::work(OnePool::new(self, worker, &processor.stop), &processor).await
                 }
                 SubscriptionInfo { wake_stream: Some(wakes), .. } => {
                     pull_wake::work(self, &wakes, worker, &processor).await

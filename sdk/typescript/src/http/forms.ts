@@ -48,6 +48,7 @@ const FORMS: [RegExp, Form][] = [
   [/^POST subscription\/(seek|streams)$/, "no result"],
   [/^POST subscription\/release$/, { members: ["results"], or: "no result" }],
   [/^POST subscription\/claim$/, { members: ["wake_id", "wakes"] }],
+  [/^POST \/-\/pools\//, { members: ["wakes"] }],
   [/^POST subscription\/ack$/, { members: ["next_wake", "results"], or: "no result" }],
   [/^POST subscription\/callback$/, { members: ["next_wake"], or: "no result" }],
   [

@@ -5,7 +5,7 @@ import { ForeignResponse, hasCode, refusal } from "../errors.js"
 import type { Consumer, Request } from "../http/connection.js"
 import { readAll, readJson } from "../http/incoming.js"
 import type { Entry } from "../read/entry.js"
-import { batched } from "./batched.js"
+import { batched, grouped } from "./batched.js"
 import { type Context, unlimitedRetries } from "./context.js"
 import type { Failure } from "./failure.js"
 import { Heartbeats } from "./heartbeats.js"
@@ -19,7 +19,7 @@ const MAX_BODY_BYTES = 254 << 10
 const MAX_WAKES = 200
 const BYTES_PER_WAKE = Math.floor(MAX_BODY_BYTES / MAX_WAKES)
 /** A pool's requests have the client's credential, whose refusal does not end a lease. */
-const POOL_WAKE_ENDED = ["FENCED", "SUBSCRIPTION_NOT_FOUND"]
+const POOL_WAKE_ENDED = ["FENCED", "SUBSCRIPTION_NOT_FOUND", "BUCKET_NOT_FOUND"]
 const WAKE_ENDED = ["FENCED", "TOKEN_EXPIRED", "TOKEN_INVALID"]
 
 export type Ack = { stream: string; offset: string; incarnation?: string; alarm_at_ms?: number }
@@ -68,13 +68,13 @@ export function acksOfWake(context: Context, route: string, { id, generation, to
   }
 }
 
-/** For all wakes that a worker has of a pool. They share requests. */
-export function acksOfPool(context: Context, refill: Refill): Acks {
+/** For all wakes that a worker has of pools. Those of one pool share requests. */
+export function acksOfPool(context: Context, refill?: Refill): Acks {
   /** Returns the refusal of each update, if it has one. */
   async function send(route: string, updates: Update[], signal?: AbortSignal): Promise<unknown[]> {
     const wakes = updates.map(({ wake }) => wake)
     const request = () => {
-      const claim = refill.claimFor(takeSlots(updates))
+      const claim = refill?.claimFor(takeSlots(updates))
       return { ...jsonBody({ wakes: updates.map(toElement), claim }), limit: context.limit }
     }
     const consume: Consumer<Results> = async (incoming) => {
@@ -84,7 +84,7 @@ export function acksOfPool(context: Context, refill: Refill): Acks {
     }
     const sentAt = performance.now()
     const response = await post(context, route, wakes, POOL_WAKE_ENDED, request, consume, signal)
-    if (response.wakes) refill.receive(response.wakes, response.streams)
+    if (response.wakes) refill?.receive(response.wakes, response.streams)
     return wakes.map((wake, index) => {
       const { status, code, detail = "" } = response.results[index] as Result
       const error = code && refusal(status, code, detail)
@@ -94,17 +94,30 @@ export function acksOfPool(context: Context, refill: Refill): Acks {
     })
   }
   function shared(route: string) {
-    const add = batched((updates: Update[]) => send(route, updates), MAX_BODY_BYTES, maxBytesOf)
+    const newQueue = () => ({
+      add: batched((updates: Update[]) => send(route, updates), MAX_BODY_BYTES, maxBytesOf),
+      calls: 0,
+    })
+    const queues = new Map<string | undefined, ReturnType<typeof newQueue>>()
     return async (update: Update) => {
-      const [errors, index] = await add(update)
-      if (errors[index]) throw errors[index]
+      const { pool } = update.wake
+      const queue = queues.get(pool) ?? newQueue()
+      if (queue.calls++ === 0) queues.set(pool, queue)
+      try {
+        const [errors, index] = await queue.add(update)
+        if (errors[index]) throw errors[index]
+      } finally {
+        if (--queue.calls === 0) queues.delete(pool)
+      }
     }
   }
   /** They never join acknowledgements, which a rate limit or a full disk can refuse. */
   function sendHeartbeats(wakes: HeldWake[], signal: AbortSignal): Promise<unknown> {
-    const updates = wakes.map((wake) => ({ wake }))
     const requests = []
-    while (updates.length > 0) requests.push(send("ack", updates.splice(0, MAX_WAKES), signal))
+    for (const ofPool of grouped(wakes, ({ pool }) => pool).values()) {
+      const updates = ofPool.map((wake) => ({ wake }))
+      while (updates.length > 0) requests.push(send("ack", updates.splice(0, MAX_WAKES), signal))
+    }
     return Promise.allSettled(requests)
   }
   const [ack, release] = [shared("ack"), shared("release")]
@@ -149,6 +162,7 @@ async function post<R>(
   signal?: AbortSignal,
 ): Promise<R> {
   const { session, address, stop } = context
+  const path = `${wakes[0]?.pool ?? address.path}/${route}`
   const retries = unlimitedRetries(context)
   const onRetry = (error: unknown) => {
     if ((stop.aborted && !signal) || wakes.every(({ isOver }) => isOver)) throw error
@@ -158,7 +172,7 @@ async function post<R>(
   try {
     const retried = { ...retries, method: "POST", onRetry, signal }
     return await session.retry(retried, () =>
-      session.attempt(`${address.path}/${route}`, { ...retried, ...nextAttempt() }, consume),
+      session.attempt(path, { ...retried, ...nextAttempt() }, consume),
     )
   } catch (error) {
     if (hasCode(error, ...endingCodes)) for (const wake of wakes) wake.lose(error)

@@ -42,3 +42,13 @@ export function batched<I, R>(
       if (waiting.push({ item, resolve }) === 1) void afterPendingWork().then(flush)
     })
 }
+
+/** Like `Map.groupBy`, which not all runtimes have. */
+export function grouped<I, K>(items: I[], keyOf: (item: I) => K): Map<K, I[]> {
+  const groups = new Map<K, I[]>()
+  for (const item of items) {
+    const key = keyOf(item)
+    if (!groups.get(key)?.push(item)) groups.set(key, [item])
+  }
+  return groups
+}

@@ -5,7 +5,7 @@ import type { Endpoint } from "../endpoint.js"
 import { ForeignResponse } from "../errors.js"
 import type { CallOptions } from "../http/connection.js"
 import type { RequestLimit } from "../http/request-limit.js"
-import { parsePath } from "../path.js"
+import { encodeSegment, parsePath } from "../path.js"
 import type { Batch } from "../read/batch.js"
 import type { Session } from "../session.js"
 
@@ -13,6 +13,8 @@ import type { Session } from "../session.js"
 export interface WorkBatch<T> extends Batch<T> {
   /** The stream's id in its bucket, or its path below `/v1/stream/`. */
   id: string
+  /** The stream's bucket. Missing for streams below `/v1/stream`. */
+  bucket?: string
   /** Only in a pool: this worker's lease of the stream, for `Bucket.withLease`. */
   lease?: string
   /**
@@ -54,9 +56,13 @@ export interface ProcessOptions extends CallOptions {
   /**
    * Gets the handler's exceptions, `FENCED` for each lost lease, `OFFSET_TRIMMED` for each gap, and
    * each `FOREIGN_RESPONSE` to a request. `stream` has the id and the attempt of the batch, unless
-   * the error is not about one stream. Default: `console.error`, or a warning for `RetryAfter`.
+   * the error is not about one stream. `Pools.work` adds its `bucket`, or the store of the `cluster`
+   * that has failed. Default: `console.error`, or a warning for `RetryAfter`.
    */
-  onError?: (error: unknown, stream: { id?: string; attempt?: number }) => void
+  onError?: (
+    error: unknown,
+    stream: { id?: string; attempt?: number; bucket?: string; cluster?: string },
+  ) => void
   /** For a webhook, the `leaseMs` of the subscription. Default: 30,000. */
   leaseMs?: number
 }
@@ -86,6 +92,14 @@ export interface Context {
   stop: AbortSignal
   /** A claim that waits must not delay the client's writes, nor these a heartbeat. */
   limit: RequestLimit
+}
+
+/** `scope` is `/demo`, or empty for streams below `/v1/stream`. */
+export const routeOf = (scope: string) =>
+  scope ? `/-/subscriptions${scope}` : "/v1/stream/__ds/subscriptions"
+
+export function addressOf(scope: string, id: string): Address {
+  return { path: `${routeOf(scope)}/${encodeSegment(id)}`, bucket: scope.slice(1), id }
 }
 
 export function endpointOf<T>(context: Context, id: string, codec: Codec<T>): Endpoint<T> {

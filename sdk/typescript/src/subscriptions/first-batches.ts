@@ -6,10 +6,10 @@ import { type Pending, pageBytes } from "./batches.js"
 import type { Context } from "./context.js"
 import type { Cursor } from "./wake.js"
 
-/** Keeps the order of the cursors. A stream without a `first` batch reads by itself. */
+/** The cursors are of one bucket, and keep their order. A stream without a `first` batch reads by itself. */
 export function withFirstBatches(
   context: Context,
-  reader: GroupReader,
+  reader: GroupReader | undefined,
   cursors: Cursor[],
   entries: Entry[] = [],
 ): Pending[] {
@@ -29,6 +29,7 @@ export function withFirstBatches(
     pending.first = member.batch
     return pending
   })
+  if (!reader) return streams
   for (const group of groups(unread)) {
     const read = reader.read(group, stop)
     for (const member of group) member.pending.first = read.then(() => member.batch)

@@ -18,6 +18,8 @@ export class HeldWake implements HeldLease {
   isEnding = false
   /** A request has claimed a stream for the slot of this wake, so no later one may. */
   hasClaimedNext = false
+  /** The path of its pool, if it is of one. */
+  pool?: string
   readonly #stopListening: () => void
   readonly #onCancel = new Set<(reason: unknown) => void>()
   #controller?: AbortController

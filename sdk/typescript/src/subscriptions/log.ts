@@ -6,8 +6,9 @@ import { RetryAfter } from "./retry-after.js"
 /** A parser's error can quote all of its input, and is logged again at each attempt. */
 const MAX_LOGGED_LENGTH = 8000
 
-export const logError: Context["onError"] = (error, { id, attempt }) => {
-  const place = id === undefined ? "" : ` of ${id}${attempt ? `, attempt ${attempt}` : ""}`
+export const logError: Context["onError"] = (error, { id, attempt, bucket, cluster }) => {
+  const name = cluster ?? (bucket && id ? `${bucket}/${id}` : id)
+  const place = name === undefined ? "" : ` of ${name}${attempt ? `, attempt ${attempt}` : ""}`
   if (error instanceof RetryAfter) {
     console.warn("%s", `headwater: a delay${place}: ${error.message}`)
   } else {

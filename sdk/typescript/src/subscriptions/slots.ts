@@ -15,6 +15,9 @@ export class Slots {
   #count: number
   #busy = 0
   #onFree?: () => void
+  /** The calls of `reserve` that wait, and the end of the last one. */
+  #contenders = 0
+  #lastInLine: Promise<unknown> = Promise.resolve()
 
   constructor(concurrency: number) {
     this.#concurrency = concurrency
@@ -31,6 +34,27 @@ export class Slots {
       await unlessAborted(changed, signal).then(afterPendingWork)
     }
     return Math.min(this.#count - this.#busy, MAX_CLAIMED)
+  }
+
+  /**
+   * Like `free`, for the claims at so many `clusters`, which take turns. None gets more than its
+   * share of all slots, because its response may never come.
+   */
+  reserve(signal: AbortSignal, clusters: number): Promise<number> {
+    this.#contenders++
+    const reserving = this.#lastInLine.then(async () => {
+      const share = (await this.free(signal)) / this.#contenders--
+      const count = Math.ceil(Math.min(share, this.#count / Math.max(clusters, 1)))
+      this.#busy += count
+      return count
+    })
+    this.#lastInLine = reserving.catch(() => {})
+    return reserving
+  }
+
+  unreserve(count: number): void {
+    this.#busy -= count
+    if (this.#busy < this.#count) this.#onFree?.()
   }
 
   /** How many of the slots whose turns are about to end can take another stream. */

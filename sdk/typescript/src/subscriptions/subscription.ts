@@ -6,17 +6,19 @@ import {
   type SubscriptionOptions,
   SubscriptionRequests,
 } from "../management/subscriptions.js"
-import { encodeSegment } from "../path.js"
 import type { Session } from "../session.js"
-import type { Address, Handler, ProcessOptions, WorkOptions } from "./context.js"
+import {
+  type Address,
+  addressOf,
+  type Handler,
+  type ProcessOptions,
+  type WorkOptions,
+} from "./context.js"
 import type { Cursor, Wake } from "./wake.js"
 import { Worker } from "./worker.js"
 
+export { routeOf } from "./context.js"
 export type { SubscriptionInfo, SubscriptionOptions }
-
-/** `scope` is `/demo`, or empty for streams below `/v1/stream`. */
-export const routeOf = (scope: string) =>
-  scope ? `/-/subscriptions${scope}` : "/v1/stream/__ds/subscriptions"
 
 /** A durable consumer: the server stores its offsets, and wakes it when there are new messages. */
 export class Subscription {
@@ -26,7 +28,7 @@ export class Subscription {
   /** @internal */
   constructor(connection: Session, scope: string, id: string) {
     this.#connection = connection
-    this.#address = { path: `${routeOf(scope)}/${encodeSegment(id)}`, bucket: scope.slice(1), id }
+    this.#address = addressOf(scope, id)
   }
 
   /**

@@ -145,7 +145,9 @@ export class Turn {
   #label(id: string, content: Batch<unknown>, rings: boolean): WorkBatch<unknown> {
     const { lease, attempt } = this.wake
     const batch = content as WorkBatch<unknown>
+    const { bucket } = this.#context.address
     batch.id = id
+    if (bucket) batch.bucket = bucket
     if (lease) Object.assign(batch, { lease, attempt })
     if (rings) batch.alarm = new Date(Number(this.#alarm.dueAt))
     // An enumerable function would keep the batch from being posted to another thread.

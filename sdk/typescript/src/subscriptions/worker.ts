@@ -17,8 +17,11 @@ import { childController, onAbort, sleep, standardController, unlessAborted } fr
 import { randomId } from "../write/producer.js"
 import { type Acks, acksOfPool, acksOfWake } from "./acks.js"
 import { Alarm } from "./alarm.js"
+import { grouped } from "./batched.js"
+import { type BucketWakes, type ClaimOptions, Clusters, MIN_EMPTY_CLAIM_MS } from "./clusters.js"
 import {
   type Address,
+  addressOf,
   type Context,
   endpointOf,
   type Handler,
@@ -34,8 +37,6 @@ import { type Claim, type PoolWake, toCursor, toWake, type Wake } from "./wake.j
 
 /** A worker claims even without a wake event, which it may have missed or may not read. */
 const CLAIM_INTERVAL_MS = 5000
-/** A server that drains answers the claims of a pool at once. */
-const MIN_EMPTY_CLAIM_MS = 250
 const DEFAULT_MAX_BATCH = 100
 const DEFAULT_LEASE_MS = 30_000
 /** How long a stopped worker waits for the responses to its last acknowledgements. */
@@ -54,7 +55,7 @@ export class Worker<T> {
   readonly #reader: GroupReader
   /** The results of the turns whose leases have not been ended. */
   readonly #turns = new Set<Promise<unknown>>()
-  #lastClaim?: Promise<unknown>
+  readonly #openClaims = new Set<Promise<unknown>>()
 
   constructor(session: Session, address: Address, handler: Handler<T>, options: ProcessOptions) {
     const { concurrency = 1, maxBatch = DEFAULT_MAX_BATCH, signal } = options
@@ -93,8 +94,11 @@ export class Worker<T> {
         const limit = stop.aborted ? 0 : this.#slots.refillable(ending)
         return limit > 0 ? { worker: name, limit } : undefined
       },
-      receive: (wakes, entries) => this.#startPoolTurns(acks, wakes, entries),
+      receive: (wakes, entries) => this.#startPoolTurns(this.#context, acks, wakes, entries),
     })
+    const start = (claim: Claim | { wakes: PoolWake[] }) => {
+      if ("wakes" in claim) this.#startPoolTurns(this.#context, acks, claim.wakes)
+    }
     const backoff = new Backoff()
     let idle: AbortController | undefined
     let following: Promise<void> | undefined
@@ -105,14 +109,10 @@ export class Worker<T> {
         idle = following && childController(stop)
         const claimedAt = performance.now()
         stop.throwIfAborted()
-        const claiming = this.#claim(name, limit)
-        this.#lastClaim = claiming
-        // After a stop, the turns of its wakes only release them.
-        const claim = await claiming
+        const claim = await this.#claim(name, limit, start).catch(ignore(...NOTHING_TO_CLAIM))
         if (claim && "wakes" in claim) {
           const restMs = claimedAt + MIN_EMPTY_CLAIM_MS - performance.now()
-          if (claim.wakes.length > 0) this.#startPoolTurns(acks, claim.wakes)
-          else if (restMs > 0) await sleep(restMs, stop)
+          if (claim.wakes.length === 0 && restMs > 0) await sleep(restMs, stop)
           continue
         }
         idle ??= childController(stop)
@@ -123,6 +123,32 @@ export class Worker<T> {
         else await sleep(backoff.next(), stop)
       }
     })
+  }
+
+  /** For the pools of all buckets. Their acknowledgements claim nothing, so that they take turns. */
+  workOnAll(name = defaultName()): Promise<void> {
+    const { address, onError, stop } = this.#context
+    const acks = acksOfPool(this.#context)
+    let fail = (_error: unknown) => {}
+    const failure = new Promise((_, reject) => {
+      fail = reject
+    })
+    const start = ({ wakes, streams }: BucketWakes) => {
+      for (const [bucket, ofBucket] of grouped(wakes, (wake) => wake.bucket_id)) {
+        const context: Context = {
+          ...this.#context,
+          address: addressOf(`/${bucket}`, address.id),
+          onError: (error, stream) => onError(error, { ...stream, bucket }),
+        }
+        const entries = Object.hasOwn(streams, bucket) ? streams[bucket] : []
+        this.#startPoolTurns(context, acks, ofBucket, entries)
+      }
+    }
+    const clusters = new Clusters(this.#context, this.#slots, {
+      claim: (limit, options) => this.#claim(name, limit, start, options),
+      fail: (error) => stop.aborted || fail(error),
+    })
+    return this.#untilStopped(() => Promise.all([clusters.run(), failure]))
   }
 
   processWebhook(wake: Wake, leaseMs = DEFAULT_LEASE_MS): Promise<void> {
@@ -143,7 +169,7 @@ export class Worker<T> {
       if (!this.#signal?.aborted) throw error
     } finally {
       this.#running.abort()
-      await this.#lastClaim?.catch(() => {})
+      await Promise.allSettled(this.#openClaims)
       await Promise.allSettled(this.#context.running)
       await this.#awaitLastAcks()
     }
@@ -161,11 +187,20 @@ export class Worker<T> {
     await withDeadline(RELEASE_MS, undefined, wait).catch(() => {})
   }
 
-  /** A pool waits for streams. Other subscriptions ignore `limit`, and respond at once. */
-  async #claim(worker: string, wakes: number) {
+  /**
+   * A pool waits for streams. Other subscriptions ignore `limit`, and respond at once. `start` gets
+   * the response even after a stop, so that the turns of its wakes release them.
+   */
+  async #claim<R>(
+    worker: string,
+    wakes: number,
+    start: (claim: R) => void,
+    options: ClaimOptions = {},
+  ): Promise<R> {
+    const { route, waits = true } = options
     const { session, address, stop, limit } = this.#context
     const [open, retries] = [standardController(), unlimitedRetries(this.#context)]
-    const youngUntil = performance.now() + YOUNG_CLAIM_MS
+    const youngUntil = performance.now() + (wakes > 0 ? YOUNG_CLAIM_MS : 0)
     let timer: ReturnType<typeof setTimeout> | undefined
     const stopListening = onAbort(stop, () => {
       const restMs = youngUntil - performance.now()
@@ -175,32 +210,39 @@ export class Worker<T> {
     const { headers, body } = jsonBody({ worker, limit: wakes })
     const request = {
       method: "POST",
-      headers: { ...headers, prefer: waitPreference(session) },
+      headers: { ...headers, prefer: waits ? waitPreference(session) : "wait=0" },
+      query: { cluster: route },
       body,
       limit,
       signal: open.signal,
-      ...retries,
+      retryForMs: route ? 0 : retries.retryForMs,
       onRetry(error: unknown) {
         stop.throwIfAborted()
         retries.onRetry(error)
       },
     }
+    const claiming = session.open(`${address.path}/claim`, request, readJson<R>).then((claim) => {
+      start(claim)
+      return claim
+    })
+    this.#openClaims.add(claiming)
     try {
-      return await session
-        .open(`${address.path}/claim`, request, readJson<Claim | { wakes: PoolWake[] }>)
-        .catch(ignore(...NOTHING_TO_CLAIM))
+      return await claiming
     } finally {
+      this.#openClaims.delete(claiming)
       stopListening()
       clearTimeout(timer)
     }
   }
 
-  #startPoolTurns(acks: Acks, wakes: PoolWake[], entries?: Entry[]): void {
-    const context = this.#context
+  /** The wakes are of the pool that `context` has. */
+  #startPoolTurns(context: Context, acks: Acks, wakes: PoolWake[], entries?: Entry[]): void {
+    const reader = context === this.#context ? this.#reader : undefined
     const cursors = wakes.map(({ streams }) => toCursor(streams[0]))
-    withFirstBatches(context, this.#reader, cursors, entries).forEach((stream, index) => {
+    withFirstBatches(context, reader, cursors, entries).forEach((stream, index) => {
       const claimed = wakes[index] as PoolWake
       const wake = new HeldWake(claimed.lease_ttl_ms, context.stop, claimed.lease, claimed.attempt)
+      wake.pool = context.address.path
       const free = this.#slots.take(wake)
       const turn = new Turn(context, acks, wake, new Alarm(claimed))
       // Only `onError` can throw here, which ends the worker.

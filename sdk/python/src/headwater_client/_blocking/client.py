@@ -19,7 +19,7 @@ from .bucket import Bucket
 from .calls import iterate, run
 from .runtime import BlockingRuntime
 from .stream import Stream
-from .subscription import Subscription
+from .subscription import Pools, Subscription
 from .threads import has_stopped, threads
 from .transport import background_transport
 from .with_httpx import BlockingHttpxTransport
@@ -146,6 +146,10 @@ class Headwater:
     def subscription(self, subscription_id: str) -> Subscription:
         """A handle of a subscription to streams below `v1/stream/`. Sends no request."""
         return Subscription(self._client.subscription(subscription_id))
+
+    def pools(self, name: str) -> Pools:
+        """A handle of the pools that have this name, in all buckets. Sends no request."""
+        return Pools(self._client.pools(name))
 
     def subscriptions(self) -> Generator[SubscriptionInfo, None, None]:
         """The subscriptions to streams below `v1/stream/`, without their streams."""

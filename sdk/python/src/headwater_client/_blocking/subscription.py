@@ -1,10 +1,11 @@
-"""The blocking operations on a subscription."""
+"""The blocking operations on a subscription, and on the pools that have one name."""
 
 from collections.abc import Mapping, Sequence
 from typing import Literal, NoReturn
 
 from .._results import SubscriptionInfo, Wake
 from .._subscriptions.common import DEFAULT_MAX_BATCH, ErrorHandler, Handler
+from .._subscriptions.pools import AsyncPools
 from .._subscriptions.subscription import AsyncSubscription
 from .calls import run
 
@@ -160,5 +161,41 @@ class Subscription:
         run(
             self._subscription.process(
                 wake, handler, on_error=on_error, concurrency=concurrency, max_batch=max_batch
+            )
+        )
+
+
+class Pools:
+    """The pools that have one name, from `Headwater.pools`. Each bucket has its own."""
+
+    def __init__(self, pools: AsyncPools) -> None:
+        """@private"""
+        self._pools = pools
+
+    def work(
+        self,
+        handler: Handler,
+        *,
+        on_error: ErrorHandler | None = None,
+        name: str | None = None,
+        concurrency: int = 1,
+        max_batch: int = DEFAULT_MAX_BATCH,
+    ) -> NoReturn:
+        """Like `Subscription.work`, for the pools of all buckets, which take turns.
+
+        It finds new buckets and split clusters by itself, and leaves out pools that are paused or
+        deleted. The credential needs `*:subscribe,read`. The call fails if all clusters refuse it.
+
+        Args:
+            handler: As in `Subscription.work`. `batch.bucket` has the bucket of the stream.
+            on_error: Gets `bucket/stream` and the error. After a split, it also gets the store of
+                a cluster that fails, while the other clusters go on.
+            name: As in `Subscription.work`.
+            concurrency: How many streams of all buckets together are processed side by side.
+            max_batch: As in `Subscription.work`.
+        """
+        run(
+            self._pools.work(
+                handler, on_error=on_error, name=name, concurrency=concurrency, max_batch=max_batch
             )
         )

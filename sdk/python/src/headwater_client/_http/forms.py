@@ -201,6 +201,7 @@ FORMS = [
     _route(r"POST subscription/(seek|streams)$", _is_receipt),
     _route(r"POST subscription/release$", _is_receipt, _has("results")),
     _route(r"POST subscription/claim$", _has("wakes"), _has("wake_id")),
+    _route(r"POST /-/pools/", _has("wakes")),
     _route(r"POST subscription/ack$", _is_receipt, _has("results"), _has("next_wake")),
     _route(r"POST subscription/callback$", _is_receipt, _has("next_wake")),
     _route(r"GET subscription$", _has("lease_ttl_ms"), _has("wake_stream")),

@@ -58,7 +58,9 @@ class Page:
         counts = chain(range(limit, 0, -1), range(limit, self._count + 1))
         return next(count for count in counts if not self.may_be_inside_character(count))
 
-    def cut(self, size: int, gap: Gap | None, lease: str | None, attempt: int | None) -> Batch:
+    def cut(
+        self, size: int, gap: Gap | None, bucket: str | None, lease: str | None, attempt: int | None
+    ) -> Batch:
         first = self._taken
         messages = self._messages(first, min(first + size, self._count))
         self._taken = end = first + len(messages)
@@ -71,6 +73,7 @@ class Page:
             self._incarnation,
             gap,
             record=None if self._next_record is None else self._next_record - self._count + first,
+            bucket=bucket,
             lease=lease,
             attempt=attempt,
         )
@@ -105,6 +108,7 @@ class Batches:
         cursor: Cursor,
         first: Batch | None,
         max_batch: int,
+        bucket: str | None,
         lease: str | None,
     ) -> None:
         # Later messages come with the next wake, so that a busy stream does not delay the others.
@@ -115,6 +119,7 @@ class Batches:
         self._cursor = cursor
         self._first = first
         self._page_bytes = PAGE_BYTES_PER_MESSAGE * max_batch
+        self._bucket = bucket
         self._lease = lease
         self._offset = cursor.acked_offset
         self._has_seen_close = False
@@ -147,7 +152,7 @@ class Batches:
             if not self._is_text:
                 return None
             size = page.character_boundary(size)
-        batch = page.cut(size, self._gap, self._lease, attempt)
+        batch = page.cut(size, self._gap, self._bucket, self._lease, attempt)
         if page.is_used_up:
             self._page = None
         return self._advance(batch)
@@ -157,7 +162,15 @@ class Batches:
         incarnation, lease = self._cursor.incarnation, self._lease
         closed = was_closed or self._has_seen_close
         return Batch(
-            [], self._offset, True, closed, incarnation, lease=lease, attempt=attempt, alarm=alarm
+            [],
+            self._offset,
+            True,
+            closed,
+            incarnation,
+            bucket=self._bucket,
+            lease=lease,
+            attempt=attempt,
+            alarm=alarm,
         )
 
     def _labelled(self, shared: Batch, attempt: int | None) -> Batch:
@@ -169,6 +182,7 @@ class Batches:
             shared.incarnation,
             self._gap,
             record=shared.record,
+            bucket=self._bucket,
             lease=self._lease,
             attempt=attempt,
         )

@@ -2,6 +2,8 @@
 
 import asyncio
 import inspect
+import os
+import socket
 from collections.abc import Callable
 from typing import Any
 
@@ -38,6 +40,11 @@ class Processing:
         self.is_cancelling: Callable[[], object] = getattr(
             asyncio.current_task(), "cancelling", bool
         )
+
+
+def default_name() -> str:
+    """It leads an operator to the process of a worker."""
+    return f"{socket.gethostname()}-{os.getpid()}"
 
 
 def subscriptions_path(bucket: str | None) -> str:

@@ -17,7 +17,7 @@ from .._session import Session
 from .alarm import Alarm
 from .batches import Batches
 from .common import NO_GENERATOR, Processing, linked_stream
-from .failure import log_failure
+from .failure import report
 from .pauses import Pauses
 
 Ack = dict[str, Any]
@@ -59,6 +59,8 @@ class Delivery(ABC):
         self._session = session
         self._scheduler = session.scheduler
         self._bucket = bucket
+        # What the name of a stream begins with in a report.
+        self._prefix = ""
         self._processing = processing
         self._pauses = pauses
         self._is_interrupted = False
@@ -171,16 +173,13 @@ class Delivery(ABC):
             await self._report(name, HeadwaterError(detail, 409, "FENCED"))
 
     async def _report(self, name: str, error: Exception) -> None:
-        if on_error := self._processing.on_error:
-            await self._session.runtime.call(on_error, name, error)
-        else:
-            log_failure(name, self._attempt, error)
+        await report(self._session, self._processing, self._prefix + name, self._attempt, error)
 
     async def _deliver(self, cursor: Cursor, first: Batch | None) -> None:
         """After a failure or a stop, `_finished` has what the last ack of the wake has to save."""
         name, max_batch = cursor.stream_id, self._processing.max_batch
         open_stream = partial(linked_stream, self._session, self._bucket, name)
-        batches = Batches(open_stream, cursor, first, max_batch, self.lease)
+        batches = Batches(open_stream, cursor, first, max_batch, self._bucket, self.lease)
         # A retry begins with one message and saves each batch, so it stops exactly at a bad one.
         is_retry = (self._attempt or 1) > 1
         size, due_at = 1 if is_retry else max_batch, math.inf

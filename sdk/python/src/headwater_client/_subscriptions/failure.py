@@ -6,6 +6,8 @@ from contextlib import suppress
 
 from .._errors import log
 from .._messages import to_utf8
+from .._session import Session
+from .common import Processing
 
 # These two are the server's limits.
 MAX_ERROR_BYTES = 512
@@ -42,6 +44,15 @@ def members_of(error: Exception) -> dict[str, object]:
     if isinstance(error, RetryAfter):
         members["retry_after_ms"] = math.ceil(1000 * min(error.seconds, MAX_DELAY_SECONDS))
     return members
+
+
+async def report(
+    session: Session, processing: Processing, name: str, attempt: int | None, error: Exception
+) -> None:
+    if processing.on_error:
+        await session.runtime.call(processing.on_error, name, error)
+    else:
+        log_failure(name, attempt, error)
 
 
 def log_failure(name: str, attempt: int | None, error: Exception) -> None:

@@ -17,7 +17,7 @@ from .._write.spacing import spacing_seconds
 from .delivery import Delivery
 from .heartbeats import MAX_REQUEST_WAKES
 
-LEASE_ENDED = ("FENCED", "SUBSCRIPTION_NOT_FOUND")
+LEASE_ENDED = ("FENCED", "SUBSCRIPTION_NOT_FOUND", "BUCKET_NOT_FOUND")
 # The server's limit, less what a claim with the longest name of a worker takes.
 MAX_BODY_BYTES = 254 << 10
 BYTES_PER_WAKE = MAX_BODY_BYTES // MAX_REQUEST_WAKES
@@ -71,7 +71,7 @@ async def send_wakes(
         request["claim"] = claim
     try:
         response = await session.send(json_request("POST", path, request))
-        answer = _parse(response)
+        answer = parse_answer(response)
         results = _results_in(answer, len(elements), response.status)
     except HeadwaterError as error:
         if error.code not in LEASE_ENDED:
@@ -85,14 +85,15 @@ async def send_wakes(
     return results, answer
 
 
-def _parse(response: Response) -> dict[str, Any]:
+def parse_answer(response: Response) -> dict[str, Any]:
+    """The response to an ack or a claim, which can have first messages."""
     if media_type(response.headers.get("Content-Type", "")) != JSON:
         return {}
     try:
         return dict(response.json())
     except ValueError:
         # Python cannot hold one of the messages. Only that stream's own request may fail.
-        return {**from_json_with_decimals(response.body), "streams": []}
+        return {**from_json_with_decimals(response.body), "streams": {}}
 
 
 def _results_in(answer: dict[str, Any], count: int, status: int) -> list[Result]:
@@ -114,7 +115,7 @@ class _Ticket(NamedTuple):
 class SharedRequests:
     """The requests of one route. As with appends, only one behind several open ones waits."""
 
-    def __init__(self, session: Session, path: str, refill: Refill, slots: int) -> None:
+    def __init__(self, session: Session, path: str, refill: Refill | None, slots: int) -> None:
         self.requests: set[asyncio.Task[None]] = set()
         self._session = session
         self._scheduler = session.scheduler
@@ -183,7 +184,7 @@ class SharedRequests:
     async def _send(self, tickets: list[_Ticket]) -> None:
         elements = [ticket.element for ticket in tickets]
         ending = [ticket.result for ticket in tickets if ticket.element.frees_slot()]
-        claim = self._refill.claim_for(len(ending))
+        claim = self._refill.claim_for(len(ending)) if self._refill else None
         began = self._scheduler.loop.time()
         try:
             results, answer = await send_wakes(self._session, self._path, elements, claim)
@@ -195,9 +196,9 @@ class SharedRequests:
             results, answer = [error] * len(tickets), {}
         self._is_quick = self._scheduler.loop.time() - began < QUICK_RESPONSE_SECONDS
         # A server of an older version ignores the claim, and sends no wakes.
-        if wakes := answer.get("wakes"):
+        if self._refill and (wakes := answer.get("wakes")):
             slots = len([result for result in ending if not result.done()])
-            self._refill.receive(wakes, answer.get("streams", []), slots)
+            self._refill.receive(wakes, answer.get("streams") or [], slots)
         _settle(tickets, results)
 
 

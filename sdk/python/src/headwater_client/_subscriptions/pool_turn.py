@@ -8,7 +8,7 @@ from typing import Any, NamedTuple
 from .._errors import ClientClosed, HeadwaterError, log
 from .._leases import HeldLease, LeasedWriter, held
 from .._projection.feed import Entry
-from .._projection.group import Unread, messages_in
+from .._projection.group import GroupReads, Unread, messages_in
 from .._results import Batch
 from .._scheduler import GRACE_SECONDS, Signal
 from .._session import Session
@@ -22,18 +22,22 @@ from .pool_requests import Element, SharedRequests
 
 
 class Pool(NamedTuple):
-    """What the turns of a worker share."""
+    """What a worker's turns in one pool share."""
 
     session: Session
     bucket: str | None
+    path: str
     processing: Processing
     pauses: Pauses
     acks: SharedRequests
     releases: SharedRequests
+    reads: GroupReads
     # The turn has ended.
     free_slot: Callable[["Turn"], None]
     # Ends the worker with this error.
     fail: Callable[[BaseException], None]
+    # What the name of a stream begins with in a report.
+    prefix: str = ""
 
 
 class Turn(Delivery):
@@ -43,7 +47,8 @@ class Turn(Delivery):
         seconds = wake["lease_ttl_ms"] / 1000
         super().__init__(pool.session, pool.bucket, pool.processing, pool.pauses, seconds)
         self.lease: str = wake["lease"]
-        self._pool = pool
+        self.pool = pool
+        self._prefix = pool.prefix
         self._attempt = wake["attempt"]
         self._cursor = cursor = parse_cursor(wake["streams"][0])
         self._alarm: Alarm = Alarm(wake)
@@ -68,6 +73,7 @@ class Turn(Delivery):
             entry["closed"],
             entry.get("incarnation"),
             record=entry.get("record_start"),
+            bucket=self._bucket,
             lease=self.lease,
             attempt=self._attempt,
         )
@@ -100,7 +106,7 @@ class Turn(Delivery):
                 await self._process()
             await self._report_loss()
         except (Exception, asyncio.CancelledError) as error:
-            self._pool.fail(error)
+            self.pool.fail(error)
         finally:
             self._alarm.is_in_handler = False
             try:
@@ -109,7 +115,7 @@ class Turn(Delivery):
             finally:
                 self._end_watch()
                 held.pop(self.lease, None)
-                self._pool.free_slot(self)
+                self.pool.free_slot(self)
 
     async def _process(self) -> None:
         error = await self._failure_of(self._cursor, self._take_first())
@@ -152,7 +158,7 @@ class Turn(Delivery):
             if self._alarm.finished is not None:
                 ack["alarm_at_ms"] = self._alarm.finished
         body = {"lease": self.lease, "acks": acks, "done": done, **self.failure}
-        result = await self._pool.acks.send(Element(self, body))
+        result = await self.pool.acks.send(Element(self, body))
         self.has_ended |= done
         return result
 
@@ -180,7 +186,7 @@ class Turn(Delivery):
             if (acks or self._is_complete) and not self.is_lost:
                 await self._send_last(acks)
             else:
-                await self._pool.releases.send(Element(self, {"lease": self.lease}))
+                await self.pool.releases.send(Element(self, {"lease": self.lease}))
         except HeadwaterError as error:
             if not self.has_ended:
                 log.warning("the lease of %r is left to expire: %s", self._cursor.stream_id, error)

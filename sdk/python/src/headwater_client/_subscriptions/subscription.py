@@ -1,7 +1,5 @@
 """The operations on a subscription."""
 
-import os
-import socket
 from collections.abc import AsyncGenerator, Mapping, Sequence
 from dataclasses import replace
 from typing import Any, Literal, NoReturn
@@ -18,6 +16,7 @@ from .common import (
     ErrorHandler,
     Handler,
     Processing,
+    default_name,
     parse_cursor,
     subscription_path,
     subscriptions_path,
@@ -143,7 +142,7 @@ class AsyncSubscription:
         `Subscription.work` describes the arguments.
         """
         processing = Processing(handler, on_error, concurrency, max_batch)
-        session, name = self._session, name or f"{socket.gethostname()}-{os.getpid()}"
+        session, name = self._session, name or default_name()
         info = await session.json(Request("GET", self._path, {"limit": "1"}), LIVE)
         # A program starts faster without the modules that it does not use.
         if info.get("type") == "pool":
