@@ -1,10 +1,10 @@
-"""Leases move with their bucket."""
+"""Leases move with their bucket, and a claim on all pools of one name reaches each cluster."""
 
 import json
 import socket
 import threading
 
-from tests.cluster.nodes import GUARD_SECONDS
+from tests.cluster.nodes import GUARD_SECONDS, wait_until
 from tests.cluster.uplinks import finish
 from tests.split.clusters import SplitTest
 
@@ -73,3 +73,61 @@ class Pools(SplitTest):
         wakes = response["wakes"] or [self.claim(new)]
         claimed = [(wake["streams"][0]["path"], wake["generation"]) for wake in wakes]
         self.assertEqual(claimed, [("inbox.b", 2)])
+
+
+class PoolsOfOneName(SplitTest):
+    """`a` gives the buckets of `b` and `c` to `b`, which then gives one of them to `c`."""
+
+    FLAGS = ("--forward-moved", "--takeover-after=1h", "--long-poll-timeout=5m")
+
+    def claim(self, node, *clusters, limit=5, wait=0, status=200, **options):
+        path = "/-/pools/agents/claim" + (f"?cluster={','.join(clusters)}" if clusters else "")
+        body, headers = {"worker": "w", "limit": limit}, {"Prefer": f"wait={wait}"}
+        return json.loads(self.expect(status, node, "POST", path, body, headers, **options).body)
+
+    def test_each_cluster_is_reached_from_each_node_after_two_splits(self):
+        a, b, c = self.url, self.target, f"{self.url}-c"
+        old, standby = (self.old_node(name, *self.FLAGS) for name in ("old", "standby"))
+        for bucket in ("in-a", "in-b", "in-c"):
+            self.create(old, f"/{bucket}")
+            pool = {"type": "pool", "pattern": "inbox.*", "lease_ttl_ms": 600_000}
+            self.expect(201, old, "PUT", f"/-/subscriptions/{bucket}/agents", pool)
+        self.assertEqual(self.claim(standby)["cluster"], None)
+
+        middle = self.new_node("middle", *self.FLAGS)
+        body = json.dumps({"worker": "w", "limit": 1})
+        waiting = self.begin(standby, "POST", "/-/pools/agents/claim", body)
+        wait_until("the claim", lambda: b"_pool_waiting_claims 1" in self.metrics(old))
+        self.split(old, "--bucket=in-b", "--bucket=in-c")
+        news = json.loads(finish(waiting).body)
+        self.assertEqual((news["cluster"], news["neighbors"]), (a, [b]))
+        self.wait_for_the_end(old, middle)
+
+        self.url, self.target = b, c
+        last = self.new_node("last", *self.FLAGS)
+        self.split(middle, "--bucket=in-c")
+        self.wait_for_the_end(middle, last)
+        # A claim that lacks a cluster does not wait.
+        self.assertEqual(self.claim(old, b, a, wait=200)["neighbors"], sorted([a, c]))
+
+        routes = {"in-a": (a, b, c), "in-b": (b, a, c), "in-c": (c, b, a)}
+        for number, node in enumerate((old, standby, middle, last)):
+            for bucket in routes:
+                self.expect(201, node, "PUT", f"/{bucket}/inbox.{number}", [bucket])
+            for bucket, route in routes.items():
+                self.assertTrue(self.claim(node, *route, limit=0, wait=200)["ready"])
+                claimed = self.claim(node, *route)
+                (wake,) = claimed["wakes"]
+                self.assertEqual((claimed["cluster"], wake["bucket_id"]), (route[0], bucket))
+                link = wake["streams"][0]
+                acks = [{"stream": f"inbox.{number}", "offset": link["tail_offset"]}]
+                done = {"lease": wake["lease"], "acks": acks, "done": True}
+                self.expect(200, node, "POST", f"/-/subscriptions/{bucket}/agents/ack", done)
+
+        # The clusters on the way need not know the key.
+        token = self.create_key(last, "*:subscribe,read")["token"]
+        self.assertEqual(self.claim(standby, c, b, a, key=token)["cluster"], c)
+        self.claim(standby, b, a, c, key=token, status=401)
+
+    def metrics(self, node):
+        return self.expect(200, node, "GET", "/-/metrics").body
