@@ -10,7 +10,7 @@ from tests.docs.terminal import DEV, PATIENCE_SECONDS, Terminal, blocks, code_bl
 from tests.support.server import eventually
 
 GUIDE = "docs/guides/workers.md"
-WORKER, START, SEND, PARK, DEADLINE, SNOOZE, DIGEST, FAIRNESS = code_blocks(GUIDE, "js")
+WORKER, START, SEND, PARK, DEADLINE, SNOOZE, DIGEST, CUSTOMERS = code_blocks(GUIDE, "js")
 (RUN, QUEUE), (SHOW, SKIP) = blocks(GUIDE)
 EVENTS = "docs/guides/events.md"
 DEMO = "http://127.0.0.1:4437/demo"
@@ -165,12 +165,15 @@ class Workers(Terminal):
         self.assertEqual(self.types_in("order-1"), ["placed", "paid"])
         self.assertEqual(self.types_in("order-42"), ["placed", "expired"])
 
-    def test_a_customer_does_not_wait_for_the_handlers_of_another(self):
-        for number in range(6):
-            self.queue(f"mail-acme.{number}", "slow")
-        hanging = SEND.split("\n")[0] + "\n  console.log(mail.id)\n"
-        hanging += '  if (mail.id === "slow") await new Promise(() => {})\n}\n'
-        worker = self.start(hanging, code=WORKER.split("const mailer")[0] + FAIRNESS)
+    def test_a_customer_does_not_wait_for_the_backlog_of_another(self):
+        server = DEMO.removesuffix("/demo")
+        self.type(f"curl --fail -X PUT {server}/acme")
+        mails = [{"id": "slow"}]
+        appends = [{"stream": f"mail-{no}", "create": True, "messages": mails} for no in range(200)]
+        self.type(f"curl --fail {server}/-/append/acme --json '{json.dumps({'appends': appends})}'")
+        slow = SEND.split("\n")[0] + "\n  console.log(mail.id)\n"
+        slow += "  await new Promise((resolve) => setTimeout(resolve, 2000))\n}\n"
+        worker = self.start(slow, code=WORKER.split("const mailer")[0] + CUSTOMERS)
         self.see(worker, "slow\n" * 5)
-        self.queue("mail-globex.0", "quick")
-        self.assertEqual(self.see(worker, "quick\n"), "quick\n")
+        self.type(f"""curl --fail -X PUT {server}/globex/mail-0 --json '{{"id":"quick"}}'""")
+        self.assertLess(self.see(worker, "quick\n").count("slow"), 100)

@@ -62,6 +62,7 @@ EXAMPLES = {
         "allow_weaker_access": False,
     },
     "NewSubscription": {**SETTINGS, "start": "now"},
+    "PoolsClaim": {"worker": "w", "limit": 1},
     "Release": WAKE,
     "Seek": {"cursors": [SEEK_CURSOR]},
     "SubscriptionUpdate": {**SETTINGS, "webhook": None, "paused": False, "retry_now": False},
@@ -116,7 +117,8 @@ class Requests(unittest.TestCase):
 
     def ask(self, method, template, body=None, token=ROOT_KEY):
         headers = {"Authorization": f"Bearer {token}", "Content-Type": "application/json"}
-        path = template.format(bucket="demo", id="main")
+        path = template.replace("{name}/claim", "main/claim?timeout_ms=1")
+        path = path.format(bucket="demo", id="main")
         answer = self.server.ask(method, path, None if body is None else json.dumps(body), headers)
         return answer.status, json.loads(answer.body or "null")
 
