@@ -45,7 +45,7 @@ pub(crate) async fn claim(owner: &OwnerHandle, call: Call<'_>) -> HandlerResult 
     let attempt = || -> Result<_, EngineError> {
         let admit = |bucket: &BucketId| admit_wake(owner, app, head, bucket);
         let claimed = engine.subscriptions.claim_by_name(&claimant, &claim, admit)?;
-        let has_news = known.lacks_any(&own, &neighbors(engine.placement().as_deref()));
+        let has_news = known.lacks_any(&own, &neighbors(&own, engine.placement().as_deref()));
         Ok(Some(claimed).filter(|it| it.is_ready || !it.wakes.is_empty() || has_news))
     };
     let claimed = waiting.repeat(attempt, || claimant.turn()).await?;
@@ -61,7 +61,7 @@ pub(crate) async fn claim(owner: &OwnerHandle, call: Call<'_>) -> HandlerResult 
     let wakes =
         wakes.map(|(wake, it)| contract::BucketWake { wake, bucket_id: it.as_str().into() });
     let wakes: Vec<_> = wakes.collect();
-    let neighbors = neighbors(placement.as_deref());
+    let neighbors = neighbors(&own, placement.as_deref());
     let text = respond::json_object(&[
         ("wakes", respond::json_text(&wakes).as_bytes()),
         ("streams", if wakes.is_empty() { b"{}" } else { &streams }),
@@ -74,8 +74,9 @@ pub(crate) async fn claim(owner: &OwnerHandle, call: Call<'_>) -> HandlerResult 
     Ok(waiting.confirm(respond::json_body(StatusCode::OK, Body::Full(text))))
 }
 
-fn neighbors(placement: Option<&Placement>) -> BTreeSet<&str> {
-    placement.map(Placement::other_clusters).unwrap_or_default()
+/// A server without a store has none, even if its directory was restored from a split cluster.
+fn neighbors<'a>(own: &str, placement: Option<&'a Placement>) -> BTreeSet<&'a str> {
+    placement.filter(|_| !own.is_empty()).map(Placement::other_clusters).unwrap_or_default()
 }
 
 /// Counts a wake in the rate limit of its bucket. The error is the time until that allows one.
