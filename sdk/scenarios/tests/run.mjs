@@ -4,6 +4,7 @@ import { after, describe, test } from "node:test"
 import alarms from "./alarms.mjs"
 import answers from "./answers.mjs"
 import appending from "./appending.mjs"
+import buckets from "./buckets.mjs"
 import callers from "./callers.mjs"
 import cancellation from "./cancellation.mjs"
 import { newContext, newServer } from "./context.mjs"
@@ -42,6 +43,7 @@ const TABLE = {
   writers,
   workers,
   turns,
+  buckets,
   alarms,
   transactions,
   states,

@@ -75,7 +75,7 @@ pub(crate) async fn run(client: &AsyncHeadwater, call: &Call) -> Result<Value> {
     let subscription = || client.bucket(&call.bucket)?.subscription(&call.subscription);
     let fails = AtomicBool::new(call.fail_once);
     let handler = |delivery| handle(call, &fails, delivery);
-    let on_error = |_: &str, error| call.send_error(&error);
+    let on_error = |place: &str, error| call.send_error(place, &error);
     Ok(match call.op.as_str() {
         "forget_token" => {
             client.forget_token();
@@ -190,6 +190,11 @@ pub(crate) async fn run(client: &AsyncHeadwater, call: &Call) -> Result<Value> {
         }
         "subscribe" => subscription()?.create(&call.config()).await?.into(),
         "work" => subscription()?
+            .work_with("driver", call.work_options(), handler, on_error)
+            .await?
+            .into(),
+        "work_on_pools" => client
+            .pools(&call.subscription)?
             .work_with("driver", call.work_options(), handler, on_error)
             .await?
             .into(),

@@ -53,7 +53,7 @@ pub(crate) fn run(client: &Headwater, call: &Call, cancellation: &Cancellation) 
         pause();
         Ok(())
     };
-    let on_error = |_: &str, error| call.send_error(&error);
+    let on_error = |place: &str, error| call.send_error(place, &error);
     Ok(match call.op.as_str() {
         "forget_token" => {
             client.forget_token();
@@ -158,6 +158,10 @@ pub(crate) fn run(client: &Headwater, call: &Call, cancellation: &Cancellation) 
         "work" => {
             subscription()?.work_with("driver", call.work_options(), handler, on_error)?.into()
         }
+        "work_on_pools" => client
+            .pools(&call.subscription)?
+            .work_with("driver", call.work_options(), handler, on_error)?
+            .into(),
         "process_webhook" => {
             let wake = client.verify_webhook(call.body.as_bytes(), &call.signature)?;
             subscription()?.process_with(&wake, call.work_options(), handler, on_error)?.into()

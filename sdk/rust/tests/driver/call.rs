@@ -259,7 +259,11 @@ impl Call {
 
     /// What the handler of a subscription has to fetch.
     pub(crate) fn handler_url(&self, delivery: &Delivery) -> Option<String> {
-        self.handler_url.as_ref().map(|url| format!("{url}/{}", delivery.stream))
+        self.handler_url.as_ref().map(|url| format!("{url}/{}", self.stream_of(delivery)))
+    }
+
+    fn stream_of(&self, Delivery { bucket, stream, .. }: &Delivery) -> String {
+        if self.op == "work_on_pools" { format!("{bucket}/{stream}") } else { stream.clone() }
     }
 
     pub(crate) fn send_changes(&self, changes: &Changes) {
@@ -276,7 +280,8 @@ impl Call {
         self.send("item", &item);
     }
 
-    pub(crate) fn send_delivery(&self, Delivery { stream, batch, alarm, .. }: &Delivery) {
+    pub(crate) fn send_delivery(&self, delivery: &Delivery) {
+        let (stream, Delivery { batch, alarm, .. }) = (self.stream_of(delivery), delivery);
         let mut item = json!({ "stream": stream, "messages": self.shown(&batch.messages) });
         if let Some(time) = alarm {
             item["alarm"] = json!(unix_ms(*time));
@@ -284,9 +289,9 @@ impl Call {
         self.send("item", &item);
     }
 
-    pub(crate) fn send_error(&self, error: &BoxError) {
+    pub(crate) fn send_error(&self, place: &str, error: &BoxError) {
         if self.report_errors {
-            self.send("item", &json!({ "error": error.to_string() }));
+            self.send("item", &json!({ "error": error.to_string(), "place": place }));
         }
     }
 

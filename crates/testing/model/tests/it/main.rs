@@ -109,7 +109,7 @@ fn pool_cases_agree_and_reach_every_counted_situation() {
     let Coverage(counts) = agree_on_cases(Workload::Pools, 1, if is_quick() { 5 } else { 30 });
     let of_pools = counts.iter().filter(|(situation, _)| situation.starts_with("pool: "));
     let reached = of_pools.filter(|(_, cases)| **cases > 0).count();
-    assert!(reached == 21 || (is_quick() && reached > 0), "{counts:#?}");
+    assert!(reached == 22 || (is_quick() && reached > 0), "{counts:#?}");
 }
 
 #[test]
