@@ -988,6 +988,14 @@ const GROUPS = {
       needs: ["debug", "minio", "python_libraries"],
       programs: ["faketime", MINIO],
     },
+    customers: {
+      purpose: "the jobs of 2,000 customers run in order despite kills, a failover and a split",
+      seconds: 180,
+      run: "tests/stores/run minio tests/support/run tests/customers",
+      needs: ["debug", "minio", "typescript_package", "python_package"],
+      programs: [MINIO],
+      reads: ["sdk/python", "sdk/typescript"],
+    },
     backlog: {
       purpose: "a pool gets through 100,000 jobs despite a rate limit, bad messages and kills",
       seconds: 55,
