@@ -133,7 +133,7 @@ pub fn check(answer: &Answer, ask: &Ask, expect: &Expect, host: SocketAddr) -> R
             }
         }
         Body::Json(wanted) => {
-            let got: Value = serde_json::from_slice(&answer.body).unwrap_or_default();
+            let got = crate::json::value(&answer.body);
             if covers(&got, wanted) { Ok(()) } else { Err(format!("the body is not {wanted}")) }
         }
         Body::Entries(wanted, page_bytes) => entries::check(&answer.body, wanted, *page_bytes),

@@ -56,6 +56,13 @@ fn scan(text: &[u8]) -> (Vec<usize>, usize) {
     (commas, deepest)
 }
 
+/// The value of a response, or null. The first messages in the response to an ack can have half of
+/// a surrogate pair, which a `Value` cannot hold.
+pub fn value(body: &[u8]) -> serde_json::Value {
+    let replaced = || String::from_utf8_lossy(body).replace(r"\ud800", r"\ufffd");
+    serde_json::from_slice(body).or_else(|_| serde_json::from_str(&replaced())).unwrap_or_default()
+}
+
 /// The elements of a JSON array; none for other values.
 pub fn elements(array: &serde_json::Value) -> impl Iterator<Item = &serde_json::Value> {
     array.as_array().into_iter().flatten()

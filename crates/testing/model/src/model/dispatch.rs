@@ -1,7 +1,5 @@
 //! Finds the rules for a request, and passes on what the server has chosen in its response.
 
-use serde_json::Value;
-
 use super::identity::{accepts_earlier_revision, replaced};
 use super::{Answer, Model, key};
 use crate::ask::{Ask, Body, Expect, NAME_CLAIM, Surface};
@@ -51,7 +49,7 @@ impl Model {
         if answer.status != 200 || ask.method == "PATCH" {
             return Ok(());
         }
-        let body: Value = serde_json::from_slice(&answer.body).unwrap_or_default();
+        let body = crate::json::value(&answer.body);
         match ask.subscription() {
             Some((key, verb)) => {
                 let has_claim = verb == "ack" && body.get("streams").is_some();
