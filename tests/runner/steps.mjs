@@ -991,8 +991,8 @@ const GROUPS = {
     customers: {
       purpose: "the jobs of 2,000 customers run in order despite kills, a failover and a split",
       seconds: 180,
-      run: "tests/stores/run minio tests/support/run tests/customers",
-      needs: ["debug", "minio", "typescript_package", "python_package"],
+      run: `tests/stores/run minio ${PYTEST} tests/customers`,
+      needs: ["debug", "minio", "typescript_package", "python_package", "python_libraries"],
       programs: [MINIO],
       reads: ["sdk/python", "sdk/typescript"],
     },

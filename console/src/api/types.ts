@@ -138,6 +138,43 @@ export interface components {
             next_cursor: string | null;
             prefix: string;
         };
+        BucketWake: {
+            /** @description The time of the stream's alarm, in Unix milliseconds. */
+            alarm_at_ms: number | null;
+            /** @description Whether that time had come at the claim. */
+            alarm_due: boolean;
+            /**
+             * Format: int64
+             * @description 1 plus the stalls since the stream has last made progress.
+             */
+            attempt: number;
+            /** @description The bucket of the pool, whose routes take the acks. */
+            bucket_id: string;
+            /** Format: int64 */
+            generation: number;
+            /** @description For the header Stream-Lease, and for ack and release. */
+            lease: string;
+            /** Format: int64 */
+            lease_ttl_ms: number;
+            streams: components["schemas"]["LinkedStream"][];
+            /** @description The credential for ack and release. */
+            token: string;
+            wake_id: string;
+        };
+        /** @description The response to a claim on all pools of one name. */
+        BucketWakes: {
+            /** @description The store of this cluster, if it has neighbors. */
+            cluster: string | null;
+            /** @description The stores of the clusters that it has split with. Each needs its own claims. */
+            neighbors: string[];
+            /** @description Whether a further stream is ready in this cluster. */
+            ready: boolean;
+            /** @description The first messages of some of these wakes, by the ids of their buckets. */
+            streams: {
+                [key: string]: components["schemas"]["ReadResult"][];
+            };
+            wakes: components["schemas"]["BucketWake"][];
+        };
         BusyBucket: {
             bucket_id: string;
             /** Format: int64 */
@@ -535,6 +572,15 @@ export interface components {
         /** @description The response to a claim on a pool. It has no wakes after the timeout. */
         PoolWakes: {
             wakes: components["schemas"]["PoolWake"][];
+        };
+        /** @description A claim on all pools of one name. */
+        PoolsClaim: {
+            /**
+             * Format: int64
+             * @description The most wakes. With 0, the claim only waits until a stream is ready.
+             */
+            limit: number;
+            worker: string;
         };
         /** @description The body of error responses (RFC 9457). */
         Problem: {
@@ -1217,6 +1263,8 @@ export type AuditRecord = components['schemas']['AuditRecord'];
 export type Boundary = components['schemas']['Boundary'];
 export type Bucket = components['schemas']['Bucket'];
 export type BucketListing = components['schemas']['BucketListing'];
+export type BucketWake = components['schemas']['BucketWake'];
+export type BucketWakes = components['schemas']['BucketWakes'];
 export type BusyBucket = components['schemas']['BusyBucket'];
 export type BusyStream = components['schemas']['BusyStream'];
 export type Changes = components['schemas']['Changes'];
@@ -1265,6 +1313,7 @@ export type Node = components['schemas']['Node'];
 export type PoolCursor = components['schemas']['PoolCursor'];
 export type PoolWake = components['schemas']['PoolWake'];
 export type PoolWakes = components['schemas']['PoolWakes'];
+export type PoolsClaim = components['schemas']['PoolsClaim'];
 export type Problem = components['schemas']['Problem'];
 export type Producer = components['schemas']['Producer'];
 export type ProducerListing = components['schemas']['ProducerListing'];
