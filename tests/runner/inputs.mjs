@@ -21,7 +21,8 @@ const CLUSTERS = ["tests/cluster/", "tests/stores/"]
 const DEPLOYMENTS = ["tests/deploy/", "deploy/"]
 const TYPESCRIPT_HELPERS = /^sdk\/typescript\/tests\/(?!.*\.test\.mjs$)/
 const PYTHON_HELPERS = /^sdk\/python\/tests\/(?!test_)/
-const EDITORS = ["tests/data/", "tests/agents/", "examples/", SCENARIOS]
+const EXAMPLES = /^examples\/(?!.*\.test\.mjs$)/
+const EDITORS = ["tests/data/", "tests/agents/", EXAMPLES, SCENARIOS]
 
 /** @type {Record<string, Input[]>} */
 export const INPUTS = {
@@ -54,7 +55,7 @@ export const INPUTS = {
 
   sdk_typescript: ["sdk/typescript/", SCENARIOS, FIXTURES],
   mocks: [],
-  sdk_python: ["sdk/python/", "sdk/typescript/tests/chat-turns.json", "examples/", FIXTURES],
+  sdk_python: ["sdk/python/", "sdk/typescript/tests/chat-turns.json", EXAMPLES, FIXTURES],
 
   runtimes: [TYPESCRIPT_HELPERS, SCENARIOS],
   collab: EDITORS,
@@ -110,14 +111,7 @@ export const INPUTS = {
   openapi: ["console/src/api/"],
 
   site: ["scripts/site", "docs/", /\.md$/],
-  docs: [
-    ...CLUSTERS,
-    ...DEPLOYMENTS,
-    "tests/browsers/",
-    "tests/import/",
-    "examples/",
-    BUILT_CONSOLE,
-  ],
+  docs: [...CLUSTERS, ...DEPLOYMENTS, "tests/browsers/", "tests/import/", EXAMPLES, BUILT_CONSOLE],
 }
 
 /** Each step depends on these, although the commands of only a few name them. */
