@@ -1,6 +1,6 @@
 """Writes each kind of fixture with the binary under test, and opens it.
 
-With `GOLDEN=write`, it keeps them in `data/VERSION/`. It never replaces an archive.
+With `UPDATE=1`, it keeps them in `data/VERSION/`. It never replaces an archive.
 """
 
 import datetime
@@ -52,7 +52,7 @@ class Freeze(FixtureTest):
         fixtures.pack(data, index, draft)
         self.folder = temporary_folder(self)
         index = self.open(draft)
-        if os.environ.get("GOLDEN") == "write":
+        if os.environ.get("UPDATE"):
             version = self.tool("--version").stdout.split()[1]
             fixtures.pack(data, index, fixtures.FOLDER / version / name)
 

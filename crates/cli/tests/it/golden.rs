@@ -8,11 +8,12 @@
 //! their newest features.
 //!
 //! ```text
-//! GOLDEN=v10 cargo test -p headwater --test it golden::each    # writes a folder, if there is none
+//! mkdir crates/cli/tests/golden/v10
+//! UPDATE=1 cargo test -p headwater --test it golden::each    # fills each empty folder
 //! ```
 //!
 //! `GOLDEN_BINARY=PATH` has another binary write it. A folder of a format that was released stays
-//! for ever; while a format is still being made, remove its folder and write it again.
+//! for ever; while a format is still being made, empty its folder and write it again.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -70,13 +71,14 @@ fn newest_format() -> String {
 
 #[test]
 fn each_golden_directory_opens_with_all_its_content() {
-    if let Ok(name) = std::env::var("GOLDEN") {
-        write(&name);
-    }
+    let is_update = std::env::var_os("UPDATE").is_some();
     let mut opened = 0;
     thread::scope(|scope| {
         for entry in fs::read_dir(golden("")).expect("a folder") {
             let name = entry.expect("an entry").file_name().into_string().expect("UTF-8");
+            if is_update {
+                write(&name);
+            }
             scope.spawn(move || opens(&name));
             opened += 1;
         }
@@ -250,10 +252,10 @@ fn binary() -> Command {
     std::env::var_os("GOLDEN_BINARY").map_or_else(headwater, Command::new)
 }
 
-/// Writes a golden directory, unless there is one.
+/// Writes a golden directory, unless its folder has one.
 fn write(name: &str) {
     let place = golden(name);
-    if place.exists() {
+    if fs::read_dir(&place).expect("a folder").next().is_some() {
         return;
     }
     let directory = Directory::new();

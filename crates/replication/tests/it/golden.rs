@@ -1,4 +1,4 @@
-//! Stores that released programs have written stay readable. `GOLDEN=write` adds the current format
+//! Stores that released programs have written stay readable. `UPDATE=1` adds the current format
 //! if its folder is missing.
 
 use std::fs;
@@ -92,7 +92,7 @@ fn load(format: &str) -> (Arc<World>, History) {
         _ => write(&settings(), Features::NONE),
     };
     let written = std::mem::take(&mut *world.memory.objects());
-    if std::env::var_os("GOLDEN").is_some() && !folder.exists() {
+    if std::env::var_os("UPDATE").is_some() && !folder.exists() {
         fs::create_dir_all(&folder).unwrap();
         for (key, bytes) in written {
             fs::write(folder.join(key.replace('/', ".")), bytes).unwrap();

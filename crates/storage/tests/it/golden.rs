@@ -1,7 +1,7 @@
 //! Every byte format that was ever shipped still opens, and newer ones are left alone.
 //!
-//! `GOLDEN=write cargo test -p headwater-storage golden` writes the directory of the current
-//! version; one that was shipped is never written again. Version 1 has no segments,
+//! `UPDATE=1 cargo test -p headwater-storage golden` writes the directory of the current
+//! version, unless it exists. Version 1 has no segments,
 //! version 2 no keys, version 3 no steps of the clock, version 4 no times of messages. Only a
 //! directory with a split has version 8, and only one with a pool version 9.
 
@@ -181,10 +181,10 @@ fn the_writer_writes_version_9_for_pools_alarms_and_redactions() {
     }
 }
 
-/// Compares a disk with a golden directory, which `GOLDEN=write` writes first.
+/// Compares a disk with a golden directory, which `UPDATE=1` writes first if it is missing.
 pub(crate) fn assert_is_golden(disk: &MemDisk, folder: &str) {
     let written = disk.contents();
-    if std::env::var("GOLDEN").is_ok_and(|value| value == "write") {
+    if std::env::var_os("UPDATE").is_some() && !path(folder).exists() {
         for dir in DIRS {
             fs::create_dir_all(path(folder).join(dir)).unwrap();
         }

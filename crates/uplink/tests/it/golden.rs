@@ -1,5 +1,5 @@
 //! The bytes of each kind of message. Nodes of different versions talk to each other if they have
-//! the same `PROTOCOL`, so a change needs a new number. `GOLDEN=write` then writes the new file.
+//! the same `PROTOCOL`, so a change needs a new number. `UPDATE=1` then writes the new file.
 //! After an empty line, the tests of `server/config/compared/uplink.rs` add the compared settings.
 
 use std::fmt::Write as _;
@@ -251,7 +251,7 @@ fn hello() -> Hello {
 fn compare(lines: &str) {
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/golden");
     let file = folder.join(PROTOCOL.replace('/', "-")).with_extension("txt");
-    if std::env::var_os("GOLDEN").is_some() && !file.exists() {
+    if std::env::var_os("UPDATE").is_some() && !file.exists() {
         std::fs::write(&file, format!("{lines}\n")).expect("the folder is writable");
     }
     let golden = std::fs::read_to_string(file).expect("the protocol has a golden file");

@@ -55,7 +55,7 @@ fn each_setting_has_the_strings_of_this_protocol() {
     let lines: String = values(&config()).map(line).collect();
     let path = format!("../uplink/tests/golden/{}.txt", PROTOCOL.replace('/', "-"));
     let mut golden = std::fs::read_to_string(&path).expect("the protocol has a golden file");
-    if std::env::var_os("GOLDEN").is_some() && golden.ends_with("\n\n") {
+    if std::env::var_os("UPDATE").is_some() && golden.ends_with("\n\n") {
         golden.push_str(&lines);
         std::fs::write(&path, &golden).unwrap();
     }
