@@ -41,7 +41,7 @@ pub const DEPTH_MAX: u32 = 128;
 pub const MESSAGES_MAX: usize = 1_048_576;
 
 /// The messages of one request, for a stream of any content type.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Messages {
     /// The canonical bytes. On JSON streams, [`SEPARATOR`] follows each message.
     pub bytes: Bytes,

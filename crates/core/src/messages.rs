@@ -1,15 +1,9 @@
 //! Constructors and operations for the [`Messages`] of an append.
 
 use bytes::{Bytes, BytesMut};
-use smallvec::{SmallVec, smallvec};
+use smallvec::smallvec;
 
 use crate::json::Messages;
-
-impl Default for Messages {
-    fn default() -> Self {
-        Self { bytes: Bytes::new(), lens: SmallVec::new() }
-    }
-}
 
 impl Messages {
     /// A single message with exactly these bytes.

@@ -247,7 +247,7 @@ impl FromStr for SourceUrl {
             Some(Self {
                 server: server.parse().ok()?,
                 namespace: namespace.parse().ok()?,
-                id: decode_path(id).ok()?.to_string(),
+                id: decode_path(id).ok()?,
             })
         };
         parse().ok_or("expected the URL of a subscription, like https://example.com/demo/mail")
