@@ -3,7 +3,6 @@
 //! titles.
 
 use std::borrow::Cow;
-use std::fmt;
 use std::ops::Range;
 use std::sync::Arc;
 
@@ -24,10 +23,6 @@ mod subscription;
 
 pub use redaction::RedactionRefusal;
 pub use subscription::SubscriptionRefusal;
-
-/// The status, code and title if a feature has to wait for the end of an upgrade.
-const UPGRADE_INCOMPLETE: (u16, &str, &str) =
-    (409, "UPGRADE_INCOMPLETE", "An older node is running");
 
 /// A request that the protocol does not allow. Nothing was changed. Refusals that the owner never
 /// sends to a standby cannot be serialized.
@@ -445,7 +440,7 @@ impl Refusal {
             }
             Self::BucketBytesLimit(_) => (507, "BUCKET_BYTES_LIMIT", "The bucket is full"),
             Self::Subscription(refusal) => refusal.code(),
-            Self::Redaction(refusal) => refusal.code(),
+            Self::Redaction(_) => (409, "REDACTION_BLOCKED", "The redaction is not possible now"),
         };
         let status = StatusCode::from_u16(status).expect("the table has valid statuses only");
         Code { status, code, title }
@@ -511,16 +506,6 @@ impl Refusal {
     pub(crate) fn retention(retained: Offset, why: Self) -> Self {
         Self::Retention { retained, why: Box::new(why) }
     }
-}
-
-/// The detail of [`UPGRADE_INCOMPLETE`] for the first use of `feature`.
-fn older_node(f: &mut fmt::Formatter<'_>, feature: &str) -> fmt::Result {
-    write!(
-        f,
-        "The first {feature} raises the stored format, and a node of this cluster still runs a \
-         version before 0.14.0, which cannot read that. Nothing was changed. Finish the upgrade \
-         first: headwater cluster status lists the nodes."
-    )
 }
 
 fn json_status(error: JsonError) -> u16 {

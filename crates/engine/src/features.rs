@@ -12,34 +12,17 @@ use crate::{Engine, Remote};
 /// How often a wait checks whether the object store has the new format.
 const CHECK_INTERVAL: Duration = Duration::from_millis(20);
 
-/// The major and minor number of the first version with alarms and redactions.
-const FIRST_WITH_ALARMS_AND_REDACTIONS: (u64, u64) = (0, 14);
-
 impl Engine {
     /// Must succeed before a pool is created.
     pub fn allow_pools(&self) -> Result<(), Error> {
         self.allow(Features::POOLS)
     }
 
-    /// Lets the pools take alarms from now on, unless an older node runs, which could then no
-    /// longer take over. Until then, they refuse each request that would set one.
+    /// Lets the pools take alarms. Until then, they refuse each request that would set one.
     pub fn allow_alarms(&self) -> Result<(), Error> {
-        if self.allow_after_upgrade(Features::ALARMS)? {
-            self.subscriptions.accept_alarms();
-        }
+        self.allow(Features::ALARMS)?;
+        self.subscriptions.accept_alarms();
         Ok(())
-    }
-
-    /// Like [`Self::allow`] for alarms or redactions. Returns false and changes nothing while an
-    /// older node runs.
-    pub(super) fn allow_after_upgrade(&self, features: Features) -> Result<bool, Error> {
-        if let Some(Remote::Owner(owner)) = self.remote()
-            && !owner.data_features().include(features)
-            && owner.client().has_running_member_before(FIRST_WITH_ALARMS_AND_REDACTIONS)?
-        {
-            return Ok(false);
-        }
-        self.allow(features).map(|()| true)
     }
 
     /// Returns when the manifest has `features`, and so does the object store of an owner.

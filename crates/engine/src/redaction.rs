@@ -11,7 +11,7 @@ use std::ops::Range;
 use headwater_core::command::{Receipt, TypedCommand};
 use headwater_core::ids::{BlobId, Incarnation, Offset, Record, StreamName};
 use headwater_core::invalid::Invalid;
-use headwater_core::refusal::{RedactionRefusal, Refusal};
+use headwater_core::refusal::Refusal;
 use headwater_core::state::Digest;
 use headwater_core::stream::read::StreamMetadata;
 use headwater_core::stream::redact::{Redact, check_ranges};
@@ -95,19 +95,16 @@ impl Engine {
 
     /// Does what a stale redaction lacks: first it raises the stored format, and the next time it
     /// stores an empty snapshot under the new random id `blob`. This call blocks.
-    pub fn prepare_redaction(
-        &self,
-        redaction: &mut Redaction,
-        blob: BlobId,
-    ) -> Result<Result<(), Refusal>, Error> {
+    pub fn prepare_redaction(&self, redaction: &mut Redaction, blob: BlobId) -> Result<(), Error> {
         let Redaction { command, upload } = redaction;
         if command.is_allowed {
             let empty = SnapshotUpload::begin(self, blob, &Redact::empty_content())?.finish()?;
             command.empty_snapshot = Some(upload.insert(empty).stored());
         } else {
-            command.is_allowed = self.allow_after_upgrade(Features::REDACTIONS)?;
+            self.allow(Features::REDACTIONS)?;
+            command.is_allowed = true;
         }
-        Ok(if command.is_allowed { Ok(()) } else { Err(RedactionRefusal::OlderNode.into()) })
+        Ok(())
     }
 
     /// Checks the first of the sorted ranges and those near it, in one read. Returns the others.

@@ -502,7 +502,7 @@ impl Tracker {
             links.used = links.used.saturating_sub(counted);
         }
         if matches!(&verb, Verb::Seek(to) if self.seek_sets_first_alarm(name, to, links)) {
-            return Ok(Err(SubscriptionRefusal::OlderNode.into()));
+            return Ok(Err(SubscriptionRefusal::FirstAlarm.into()));
         }
         let random = self.random.next();
         let command =

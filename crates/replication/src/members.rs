@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use headwater_core::ids::WallTime;
-use headwater_format::error::{Kind, Result};
+use headwater_format::error::{Error, Kind, Result};
 
 use crate::failover::Standbys;
 use crate::layout::{Member, NodeSettings};
@@ -11,6 +11,9 @@ use crate::{Client, Status, parallel};
 
 /// The most members that are read.
 const MEMBERS_MAX: usize = 1000;
+
+/// The major and minor number of the oldest version that can run beside this one.
+const OLDEST_PEER: (u64, u64) = (0, 14);
 
 /// A node as operators see it.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -59,13 +62,22 @@ impl Client {
         Ok(members)
     }
 
-    /// Whether a running node has a version before `first`, which is a major and a minor number.
-    pub fn has_running_member_before(&self, first: (u64, u64)) -> Result<bool> {
-        let is_older = |version: &str| {
-            let mut numbers = version.split('.').map(|number| number.parse().unwrap_or(0));
-            (numbers.next().unwrap_or(0), numbers.next().unwrap_or(0)) < first
-        };
-        Ok(self.running_members()?.iter().any(|(_, member)| is_older(&member.version)))
+    /// Fails if the member with this id runs, and is too old for a rolling upgrade. If the store
+    /// does not answer, the requests that follow report that.
+    pub fn check_upgrade_from(&self, id: u128) -> Result<()> {
+        let Ok(Some(member)) = self.member(id) else { return Ok(()) };
+        let Member { url, version, .. } = &member;
+        let mut numbers = version.split('.').map(|number| number.parse().unwrap_or(0));
+        let release = (numbers.next().unwrap_or(0), numbers.next().unwrap_or(0));
+        if release >= OLDEST_PEER || !member.is_responsive(self.clock().wall_time()) {
+            return Ok(());
+        }
+        let (major, minor) = OLDEST_PEER;
+        let detail = format!(
+            "the node at {url} runs version {version}: upgrade all nodes to {major}.{minor}.0 \
+             first, or stop them all; a killed node counts as running for up to a minute"
+        );
+        Err(Error::format("", detail))
     }
 
     /// All members with their keys.

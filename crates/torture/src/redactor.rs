@@ -12,7 +12,7 @@ use memchr::memmem;
 
 pub use self::conversation::BUCKET;
 use self::conversation::Conversation;
-use crate::attempt::{Attempt, PAUSE, check_status, expect};
+use crate::attempt::{Attempt, PAUSE, expect};
 use crate::client::Client;
 use crate::judge::RoundContext;
 use crate::log::{Breach, Checked, breach};
@@ -95,13 +95,9 @@ impl Redactor {
         let paths = self.current.paths();
         let request = rng.pick(&paths).and_then(|path| self.current.send_redaction(path));
         let Some(request) = request else { return self.finish_conversation(client, rng) };
-        let response = expect(client, &request, &[200, 409])?;
-        // After an upgrade, the cluster may still count an old node as running.
-        if response.json()["code"] != "UPGRADE_INCOMPLETE" {
-            check_status(&request, response, &[200])?;
-            self.current.note_redacted();
-            world.count("redactions", 1);
-        }
+        expect(client, &request, &[200])?;
+        self.current.note_redacted();
+        world.count("redactions", 1);
         Ok(())
     }
 

@@ -33,17 +33,6 @@ pub enum RedactionRefusal {
         /// The maximum.
         limit: usize,
     },
-    /// A node of the cluster could not read the format that the first redaction needs.
-    OlderNode,
-}
-
-impl RedactionRefusal {
-    pub(super) fn code(&self) -> (u16, &'static str, &'static str) {
-        match self {
-            Self::OlderNode => super::UPGRADE_INCOMPLETE,
-            _ => (409, "REDACTION_BLOCKED", "The redaction is not possible now"),
-        }
-    }
 }
 
 impl fmt::Display for RedactionRefusal {
@@ -77,7 +66,6 @@ impl fmt::Display for RedactionRefusal {
                 "The request would add more than {limit} ranges to all sources and forks \
                  together. Nothing was changed. Send the ranges in several requests."
             ),
-            Self::OlderNode => super::older_node(f, "redaction"),
         }
     }
 }

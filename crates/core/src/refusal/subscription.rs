@@ -68,8 +68,8 @@ pub enum SubscriptionRefusal {
     },
     /// A subscription of another type than `pool` was sent `alarm_at_ms`.
     AlarmWithoutPool,
-    /// The first alarm has to wait, because a node of the cluster runs a version without alarms.
-    OlderNode,
+    /// The first alarm has to wait until the stored format is raised. The server then tries again.
+    FirstAlarm,
     /// Too many signing keys are still published.
     KeyLimit {
         /// The maximum.
@@ -99,7 +99,7 @@ impl SubscriptionRefusal {
             Self::Limit(_) => (409, "SUBSCRIPTION_LIMIT", "Too many subscriptions"),
             Self::LinkLimit { .. } => (409, "SUBSCRIPTION_LINK_LIMIT", "Too many linked streams"),
             Self::LeaseLimit { .. } => (429, "LEASE_LIMIT", "The pool has too many leases"),
-            Self::OlderNode => super::UPGRADE_INCOMPLETE,
+            Self::FirstAlarm => (503, "UNAVAILABLE", "The first alarm has to wait"),
             Self::KeyLimit { .. } => (409, "WEBHOOK_KEY_LIMIT", "Too many signing keys"),
         }
     }
@@ -185,7 +185,7 @@ impl fmt::Display for SubscriptionRefusal {
             Self::AlarmWithoutPool => {
                 f.write_str("Only a pool has alarms, so this subscription takes no alarm_at_ms.")
             }
-            Self::OlderNode => super::older_node(f, "alarm"),
+            Self::FirstAlarm => f.write_str("The stored format has no alarms yet. Try again."),
             Self::KeyLimit { limit } => {
                 write!(f, "{limit} signing keys are still published. Try again in 10 minutes.")
             }

@@ -97,9 +97,8 @@ fn every_refusal_and_every_receipt_is_in_some_script() {
 }
 
 /// What no script can bring about: a message of 4 GiB, the quotas, which are counted over all
-/// shards by the engine and refused there, the server's memory for requests, and older nodes.
-const NOT_DECIDED_HERE: [&str; 8] = [
-    "UPGRADE_INCOMPLETE",
+/// shards by the engine and refused there, and the server's memory for requests.
+const NOT_DECIDED_HERE: [&str; 7] = [
     "MESSAGE_TOO_LARGE",
     "BODY_TOO_LARGE",
     "OVERLOADED",

@@ -206,7 +206,12 @@ impl Cluster {
 
     /// The id of this node's object in the store. A restart replaces the object of the last run.
     pub(crate) fn member_id(&self) -> u128 {
-        let hash = blake3::hash(self.url.to_string().as_bytes());
+        Self::member_id_at(&self.url)
+    }
+
+    /// The id of the object of the node with this URL.
+    pub(crate) fn member_id_at(url: &NodeUrl) -> u128 {
+        let hash = blake3::hash(url.to_string().as_bytes());
         hash.as_bytes().first_chunk().copied().map_or(0, u128::from_be_bytes)
     }
 

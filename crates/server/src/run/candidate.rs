@@ -319,6 +319,11 @@ fn read_store(
     }
     if standby.newest().is_none_or(|newest| newest.mode != Mode::Durable) {
         store.probe_for_first_owner()?;
+    } else if let Some(owner) = standby.newest().filter(|newest| newest.url != node.url)
+        && let Some(url) = NodeUrl::parse(&owner.url)
+    {
+        // A rolling upgrade restarts the owner last. Listing all nodes could take minutes.
+        client.check_upgrade_from(Cluster::member_id_at(&url))?;
     }
     Ok(standby)
 }

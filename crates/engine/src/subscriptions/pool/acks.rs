@@ -110,7 +110,7 @@ impl Tracker {
     ) -> Result<Result<AckedLeases, Refusal>, EngineError> {
         let accept = |ack, pool: &Subscription| match AcceptedAck::of(ack, end, pool)? {
             it if it.sets_alarm() && !self.accepts_alarms => {
-                Err(Refusal::from(SubscriptionRefusal::OlderNode))
+                Err(Refusal::from(SubscriptionRefusal::FirstAlarm))
             }
             it => Ok(it),
         };

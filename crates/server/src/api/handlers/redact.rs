@@ -109,9 +109,9 @@ async fn prepare(owner: &OwnerHandle, mut redaction: Redaction) -> Result<Redact
     let engine = Arc::clone(&owner.engine);
     let prepare = move || {
         let prepared = engine.prepare_redaction(&mut redaction, BlobId(random::id()));
-        prepared.map(|allowed| allowed.map(|()| redaction))
+        prepared.map(|()| redaction)
     };
-    Ok(blocking::upload(prepare).await???)
+    Ok(blocking::upload(prepare).await??)
 }
 
 /// The response for the streams that can read a range. The `requested` one is among them.

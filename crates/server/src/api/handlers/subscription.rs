@@ -116,8 +116,7 @@ fn is_pool(owner: &OwnerHandle, name: &SubscriptionName) -> bool {
     owner.engine.subscriptions.with(name, |found| found.definition.config.is_pool()) == Ok(true)
 }
 
-/// Raises the stored format for the first alarm. While an older node runs, the engine goes on
-/// refusing alarms instead.
+/// Raises the stored format for the first alarm.
 async fn allow_alarms(owner: &OwnerHandle) -> Result<(), Failure> {
     let engine = Arc::clone(&owner.engine);
     blocking::blocking(move || engine.allow_alarms()).await

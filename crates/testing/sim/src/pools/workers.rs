@@ -48,7 +48,7 @@ impl Verdict {
             Ok(accepted) if accepted.skipped.is_empty() => Self::Accepted,
             Ok(_) => Self::Skipped,
             Err(refusal) if *refusal == SubscriptionRefusal::Fenced.into() => Self::Fenced,
-            Err(refusal) if *refusal == SubscriptionRefusal::OlderNode.into() => Self::TooEarly,
+            Err(refusal) if *refusal == SubscriptionRefusal::FirstAlarm.into() => Self::TooEarly,
             Err(_) => Self::Invalid,
         }
     }

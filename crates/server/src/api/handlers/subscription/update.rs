@@ -61,7 +61,7 @@ pub(crate) async fn seek(
     let seek = || owner.engine.subscriptions.seek(&name, positions.clone(), owner.recording(head));
     let mut sought = wait_for_disk(seek).await?.wait().await?;
     // The first alarm raises the stored format, which a seek with another refusal must not do.
-    if sought == Err(SubscriptionRefusal::OlderNode.into()) {
+    if sought == Err(SubscriptionRefusal::FirstAlarm.into()) {
         allow_alarms(owner).await?;
         check_bucket()?;
         sought = wait_for_disk(seek).await?.wait().await?;

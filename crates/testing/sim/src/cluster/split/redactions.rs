@@ -148,7 +148,7 @@ impl Process {
                 Some(Err(refusal)) => return self.fail(format!("a redaction gets {refusal:?}")),
             }
             let blob = BlobId(self.env().id());
-            self.reading(|| engine.prepare_redaction(&mut redaction, blob)).ok()?.ok()?;
+            self.reading(|| engine.prepare_redaction(&mut redaction, blob)).ok()?;
             if !self.store_declares(Features::REDACTIONS) {
                 return self.fail("redactions are allowed before the store declares them".into());
             }
