@@ -102,6 +102,14 @@ def test_the_collector_closes_a_generator_with_a_writer_and_a_reader(
     assert errors == []
 
 
+def test_a_finalizer_appends_and_closes_its_client(server, stream, path, collect_on_loop):
+    own = Headwater(server.url, server.token)
+    Garbage(lambda: (own.stream(path).close("last"), own.close()))
+    collect_on_loop()
+    eventually("the end of the client", GUARD_SECONDS, lambda: own._client._session.is_closed)
+    assert messages(stream.follow()) == ["last"]
+
+
 def test_another_call_of_a_finalizer_is_logged(stream, collect_on_loop, caplog):
     Garbage(stream.head)
     collect_on_loop()
@@ -127,7 +135,7 @@ def test_a_queued_append_does_not_take_the_token_of_the_call_that_it_interrupts(
 
 
 @pytest.mark.usefixtures("only_explicit_collections")
-@pytest.mark.parametrize("place", ["token function"])
+@pytest.mark.parametrize("place", ["httpx", "token function"])
 def test_a_finalizer_does_not_wait_for_the_append_whose_thread_it_has(server, stream, path, place):
     def collect_in(present):
         if present == place:

@@ -16,7 +16,8 @@ from .._results import Key, SubscriptionInfo, Wake
 from .._session import RETRY_SECONDS, Session
 from .._unset import UNSET
 from .bucket import Bucket
-from .calls import iterate, run
+from .calls import iterate, run, soon
+from .queued import cannot_wait
 from .runtime import BlockingRuntime
 from .stream import Stream
 from .subscription import Pools, Subscription
@@ -92,12 +93,12 @@ class Headwater:
             raise TypeError("http must be an httpx.Client, also of httpx2")
         if http and tls:
             raise ValueError("with http, set TLS on that client")
+        runtime = BlockingRuntime()
         new_transport: Callable[[], Transport]
         if http is None:
             new_transport = partial(background_transport, Network(url, tls))
         else:
-            new_transport = partial(BlockingHttpxTransport, http)
-        runtime = BlockingRuntime()
+            new_transport = partial(BlockingHttpxTransport, http, runtime)
         session = Session(
             url,
             Credentials(token, cache_token, runtime),
@@ -243,8 +244,11 @@ class Headwater:
 
         Operations that are running raise `ClientClosed`.
         """
+        if cannot_wait(self._client._session):
+            owner, closing = threads(), self._client.close()
+            soon(owner, lambda: owner.start_task(closing))
         # In the last finalizers, the threads have stopped and the writers have had their time.
-        if not has_stopped():
+        elif not has_stopped():
             run(self._client.close(), is_cancellable=False)
 
     def __enter__(self) -> "Headwater":
