@@ -311,6 +311,9 @@ pub struct PoolWake {
     pub alarm_at_ms: Option<u64>,
     /// Whether that time had come at the claim.
     pub alarm_due: bool,
+    /// Only with a due alarm: the stream is closed at the wake's tail.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub closed: bool,
 }
 
 /// A claim on all pools of one name.

@@ -43,3 +43,19 @@ async def test_an_alarm_cannot_be_set_after_the_handler_has_returned(async_clien
         await acknowledged(agents)
     set_alarm()
     assert len(errors) == 2
+
+
+@pytest.mark.parametrize("closes", [False, True])
+async def test_the_batch_of_an_alarm_says_whether_its_stream_is_closed(async_client, name, closes):
+    (_, agents), closed = await new_pool(async_client, name), []
+
+    async def handle(stream_id, batch):
+        if batch.alarm:
+            return closed.append(batch.closed)
+        if closes:
+            await async_client.bucket(name).stream(stream_id).close()
+        batch.set_alarm(datetime.now(timezone.utc))
+
+    async with running(agents.work(handle)):
+        await until(lambda: closed)
+    assert closed == [closes]

@@ -50,3 +50,15 @@ test("an alarm cannot be set after the handler has returned", async (t) => {
   await jobs.has(0, 0)
   assert.throws(() => batches[0].setAlarm(null), /only while its handler runs/)
 })
+
+test("the batch of an alarm says whether its stream is closed", async (t) => {
+  const [jobs, closed] = [await newPool(client, 2), {}]
+  async function handler(batch) {
+    if (batch.alarm) return Object.assign(closed, { [batch.id]: batch.closed })
+    if (batch.id === "job-0") await jobs.bucket.stream(batch.id).close()
+    batch.setAlarm(0)
+  }
+  work(t, client, jobs, { handler })
+  await until(() => Object.keys(closed).length === 2)
+  assert.deepEqual(closed, { "job-0": true, "job-1": false })
+})

@@ -27,6 +27,7 @@ pub(super) struct Batches<'a> {
     stream: Option<AsyncStream>,
     /// Frames do not say it, so it is requested when it matters.
     is_text: Option<bool>,
+    is_closed: bool,
 }
 
 struct Page {
@@ -41,7 +42,16 @@ struct Page {
 impl<'a> Batches<'a> {
     pub(super) fn new(grant: &'a Grant, linked: &'a LinkedStream, max_batch: usize) -> Self {
         let page_bytes = PAGE_BYTES_PER_MESSAGE.saturating_mul(max_batch as u64);
-        Self { grant, linked, page_bytes, page: None, offset: None, stream: None, is_text: None }
+        Self {
+            grant,
+            linked,
+            page_bytes,
+            page: None,
+            offset: None,
+            stream: None,
+            is_text: None,
+            is_closed: grant.stream().is_some_and(|leased| leased.is_closed),
+        }
     }
 
     /// Later messages come with the next wake, so that a busy stream does not delay the others.
@@ -54,7 +64,8 @@ impl<'a> Batches<'a> {
     /// A batch without messages, after the last one.
     pub(super) fn empty(&self) -> Batch {
         let offset = self.offset.as_ref().unwrap_or(&self.linked.acked_offset);
-        Batch::empty(offset.clone(), self.linked.incarnation.clone())
+        let empty = Batch::empty(offset.clone(), self.linked.incarnation.clone());
+        Batch { closed: self.is_closed, ..empty }
     }
 
     /// The next `size` messages, or fewer at the end of a page. `None` if there are no further
@@ -83,6 +94,7 @@ impl<'a> Batches<'a> {
             Some(page) if page.messages.len() <= size => page,
             _ => self.own_page().await?,
         };
+        self.is_closed |= page.closed;
         let is_first = self.offset.replace(page.offset.clone()).is_none();
         if let Some(earlier) = self.linked.discarded.clone().filter(|_| is_first) {
             let to_offset = page.gap.map_or(earlier.to_offset, |later| later.to_offset);

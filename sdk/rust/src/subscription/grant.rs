@@ -40,6 +40,8 @@ pub(super) struct LeasedStream {
     pub(super) received_at: Instant,
     pub(super) alarm_at_ms: Option<u64>,
     pub(super) alarm_due: Option<bool>,
+    /// The wake says so only with a due alarm.
+    pub(super) is_closed: bool,
     /// The messages at the cursor, if they have come with the wake.
     pub(super) first_page: Mutex<Option<Batch>>,
     pub(super) requests: Arc<SlotRequests>,

@@ -101,6 +101,7 @@ where
             received_at: wake.received_at,
             alarm_at_ms: wake.alarm_at_ms,
             alarm_due: wake.alarm_due,
+            is_closed: wake.closed,
             first_page: wake.first_page.into(),
             requests,
             // The next stream of a worker of many buckets is that of the next bucket.

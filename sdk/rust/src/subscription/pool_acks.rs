@@ -27,6 +27,8 @@ pub(super) struct PoolWake {
     /// A server without alarms sends neither of these two.
     pub(super) alarm_at_ms: Option<u64>,
     pub(super) alarm_due: Option<bool>,
+    #[serde(default)]
+    pub(super) closed: bool,
     #[serde(skip, default = "Instant::now")]
     pub(super) received_at: Instant,
     /// The messages at the cursor, if they have come with the wake.

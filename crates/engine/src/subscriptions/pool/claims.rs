@@ -24,6 +24,8 @@ pub struct PoolWake {
     pub attempt: u64,
     /// The alarm of its stream at the claim.
     pub alarm: Option<Alarm>,
+    /// Whether that alarm is due, and the stream is closed at the tail of the wake.
+    pub closed: bool,
 }
 
 /// A claim that may wait. The ready streams of a pool are divided among all of them.
@@ -168,6 +170,9 @@ impl Tracker {
             Some((lease.fence(), deadline, link, alarm, Arc::clone(&pool.definition)))
         })??;
         let alarm = alarm.map(|at| Alarm::new(at, self.clock.now().wall));
+        let closed = alarm.is_some_and(|alarm| alarm.is_due)
+            && self.shards.with_stream(tail.stream, |it| it.closed() && it.tail == tail.offset)
+                == Some(true);
         let link = self.shards.with_state(link);
         if link.discarded().is_some() {
             // The ack can arrive before the change of the trim, which would count nothing then.
@@ -178,6 +183,7 @@ impl Tracker {
         Some(PoolWake {
             attempt: self.pool(no)?.begin_lease(tail.stream, fence.generation, deadline),
             alarm,
+            closed,
             lease: LeaseName { pool: name.clone(), generation: fence.generation, id },
             wake: Wake { name, definition, fence, links: vec![link] },
         })

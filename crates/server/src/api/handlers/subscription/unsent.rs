@@ -47,13 +47,14 @@ impl Unsent<'_> {
         let mut sent = Vec::with_capacity(self.wakes.len());
         for (pool, wakes) in self.by_pool() {
             let leases = PoolLeases::of(pool);
-            sent.extend(wakes.iter().map(|PoolWake { wake, lease, attempt, alarm }| {
+            sent.extend(wakes.iter().map(|PoolWake { wake, lease, attempt, alarm, closed }| {
                 contract::PoolWake {
                     wake: lease_json(self.owner, head, wake),
                     attempt: *attempt,
                     lease: leases.encode(lease.generation, lease.id),
                     alarm_at_ms: alarm.map(|alarm| alarm.at.0),
                     alarm_due: alarm.is_some_and(|alarm| alarm.is_due),
+                    closed: *closed,
                 }
             }));
         }

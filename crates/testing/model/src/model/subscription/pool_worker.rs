@@ -47,7 +47,7 @@ impl Subscription {
             let mut link = self.link_json(name, stream, stream.tail());
             link["incarnation"] = stream.incarnation.as_str().into();
             let (attempt, ttl_ms) = (self.pool.attempt(stream.id), self.lease_ms());
-            let wanted = json!({
+            let mut wanted = json!({
                 "wake_id": ANY,
                 "generation": self.generation,
                 "token": ANY,
@@ -58,6 +58,9 @@ impl Subscription {
                 "alarm_at_ms": self.pool.alarms.of(stream.id),
                 "alarm_due": self.pool.alarms.is_due(stream.id),
             });
+            if stream.closed && self.pool.alarms.is_due(stream.id) {
+                wanted["closed"] = true.into();
+            }
             if !covers(wake, &wanted) {
                 return Err(format!("the wake is not {wanted}"));
             }
