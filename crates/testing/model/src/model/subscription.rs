@@ -203,7 +203,7 @@ impl Model {
         verb: &str,
         body: Value,
     ) -> Result<(), String> {
-        let body = if verb == NAME_CLAIM { Self::as_claim_of_pool(key, body)? } else { body };
+        let body = if verb == NAME_CLAIM { Self::without_buckets(key, body)? } else { body };
         let Some(found) = self.subscriptions.get_mut(key) else { return Ok(()) };
         let live = live(&self.streams, &key.0);
         if !found.is_pool() {

@@ -55,7 +55,7 @@ impl Model {
     }
 
     /// Checks the buckets of the wakes, and returns the response of a claim on that one pool.
-    pub(super) fn as_claim_of_pool(key: &Key, mut body: Value) -> Result<Value, String> {
+    pub(super) fn without_buckets(key: &Key, mut body: Value) -> Result<Value, String> {
         for wake in body["wakes"].as_array_mut().into_iter().flatten() {
             let bucket = wake.as_object_mut().and_then(|it| it.remove("bucket_id"));
             if bucket.is_none_or(|bucket| bucket != key.0) {
