@@ -19,7 +19,7 @@ servers.https = await start(process.env.HEADWATER_BINARY, ["dev", "--tls"], home
 servers.http = await start(process.env.HEADWATER_BINARY, ["dev"], temporaryFolder({ after }))
 
 const preload = (code) => ["--import", `data:text/javascript,${encodeURIComponent(code)}`]
-/** The lines that docs/clients.md gives to the users of Node.js 26. */
+/** The lines that docs/reference/clients.md gives to the users of Node.js 26. */
 const WITHOUT_HTTP2 = `
   import { Agent, setGlobalDispatcher } from "${import.meta.resolve("undici")}"
   setGlobalDispatcher(new Agent({ allowH2: false }))`

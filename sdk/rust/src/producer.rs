@@ -33,7 +33,9 @@ impl Producer {
 
 /// Temporary producers. A stream sees as many ids as it has concurrent appends of this client.
 ///
-/// Each use has two new epochs. That needs no state for idle streams, and leaves no gap.
+/// Each append begins a new epoch at number 0. So the client need not remember the last number of
+/// an idle stream, and an append that fails leaves no gap before the next one. The epoch rises by
+/// two, because a batch in a shared request uses the epoch in between (`append/shared.rs`).
 #[derive(Default)]
 pub(crate) struct ProducerPool(Mutex<Producers>);
 

@@ -1,5 +1,5 @@
 //! A lost machine resets no connection. So a request that is safe to repeat does not wait the whole
-//! timeout for its response to begin (`docs/clients.md`).
+//! timeout for its response to begin (`docs/reference/clients.md`).
 
 use std::time::Duration;
 

@@ -146,7 +146,8 @@ impl Tracker {
         Some(())
     }
 
-    /// Ends the status `failed`, as the end of the delays does for stalls. The order stays.
+    /// Stops counting the earlier expiries, which would keep the subscription `failed` after a
+    /// client has asked for a new attempt. The suspects stay, so later wakes keep their order.
     pub(super) fn reset_expiry_count(&mut self, no: SubscriptionNo) {
         if let Some(tracked) = self.tracked.get_mut(&no) {
             tracked.pending.change_expiries(|expiries| expiries.count = 0);

@@ -29,7 +29,8 @@ struct Outage {
 
 pub(super) struct Turn<'a, S> {
     pub(super) kept: MutexGuard<'a, Kept<S>>,
-    /// What the wait has left of the time for retries.
+    /// How long this call may still retry. The time that it has waited during an outage is used up,
+    /// or each of the waiting calls would retry for the whole time, one after another.
     pub(super) patience: Patience,
     began: Instant,
 }

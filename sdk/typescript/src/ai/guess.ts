@@ -5,9 +5,12 @@ import { apply, type Change, diff, isRemoval, newResults, partsOf, textOf } from
 import type { StoredChat } from "./events.js"
 
 /**
- * The page has seen what lies between the stored messages that it has. It keeps its own messages,
- * its ids, its tool results and the text of its last question, which `isNew` if the user has just
- * typed it. If it has the newest stored message, it keeps its other texts too.
+ * Without a base, an outdated copy looks like an edit, and would undo what other devices have done.
+ * So a stored message counts as removed only if the page has messages before and after it, and a
+ * different text can count as an edit only if the page has the newest stored message.
+ *
+ * The page's new messages, its ids, its tool results and the text of its last question always
+ * count. `isNew` says that the user has just typed that question.
  */
 export function guessChanges(given: UIMessage[], loaded: StoredChat, isNew: boolean): Change[] {
   const renamings = toOwnIds(isNew ? given.slice(0, -1) : given, loaded.messages)

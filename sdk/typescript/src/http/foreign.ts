@@ -1,4 +1,4 @@
-/** Tells the server's success from a foreign one, by the response alone (docs/clients.md). */
+/** Tells the server's success from a foreign one, by the response alone. */
 
 import { ForeignResponse } from "../errors.js"
 import type { Bytes } from "../frames.js"

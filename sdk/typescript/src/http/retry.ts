@@ -1,4 +1,4 @@
-/** Which failures are retried, and when (docs/clients.md). */
+/** Which failures are retried, and when (docs/reference/clients.md). */
 
 import { ForeignResponse, HeadwaterError, hasCode } from "../errors.js"
 

@@ -1,7 +1,8 @@
 /**
  * A lost machine resets no connection. So a request that is safe to repeat does not wait the whole
- * timeout for its response to begin (docs/clients.md). Its retry needs a new connection. Node.js
- * has closed its idle HTTP/1.1 connections by then, and `new-connections.ts` serves Bun and Deno.
+ * timeout for its response to begin (docs/reference/clients.md). Its retry needs a new connection.
+ * Node.js has closed its idle HTTP/1.1 connections by then, and `new-connections.ts` serves Bun and
+ * Deno.
  */
 
 import { isTimeout } from "../errors.js"

@@ -40,7 +40,7 @@ const MAX_SLOTS = 100_000
 
 /**
  * Producers for appends without a key. Concurrent appends to one stream have different ids. Each
- * append has two new epochs, which needs no state for a stream between its appends.
+ * append begins a new epoch at number 0, so the client need not remember a stream's last number.
  */
 export class ProducerPool {
   #current?: { client: string; slotsInUse: Map<string, Set<number>>; size: number }

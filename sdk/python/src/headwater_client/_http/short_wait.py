@@ -1,6 +1,6 @@
 """A request that is safe to repeat does not wait the whole timeout for its response to begin.
 
-A lost machine resets no connection, so only its silence shows the loss (docs/clients.md).
+A lost machine resets no connection, so only its silence shows the loss (docs/reference/clients.md).
 """
 
 import asyncio

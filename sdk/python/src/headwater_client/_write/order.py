@@ -80,7 +80,8 @@ class _Queue:
     """The calls of one stream, lease and token."""
 
     _leader: Call | None = None
-    # It shrinks while rounds are refused as a whole, until the call that causes this is alone.
+    # The most calls in one round. It is halved each time a round is refused as a whole, so that the
+    # call that causes the refusal ends up alone, and does not make the others fail.
     _max_calls = MAX_REQUEST_APPENDS
     # Whether another call has waited while the present leader was leading.
     _had_several_calls = False

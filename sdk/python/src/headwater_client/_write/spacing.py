@@ -1,4 +1,4 @@
-"""The pause between two append requests of a bucket, in which appends collect (docs/clients.md)."""
+"""The pause between two append requests of a bucket, in which appends collect."""
 
 # So many requests start without a pause.
 IMMEDIATE_REQUESTS = 2
