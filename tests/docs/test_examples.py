@@ -24,14 +24,10 @@ class Examples(Terminal):
                 commits = re.findall(r"`(?=\w*\d)(?=\w*[a-f])[0-9a-f]{7,12}`", page.read_text())
                 self.assertEqual(commits, [], page)
 
-    def test_the_guides_show_the_code_of_the_wallet(self):
+    def test_the_guide_for_tests_shows_the_code_of_the_wallet(self):
         source = "".join(file.read_text() for file in ROOT.glob("examples/wallet/**/*.rs"))
-        for page in ("docs/guides/rust-service.md", "docs/guides/testing.md"):
-            shown = code_blocks(page, "rust")
-            self.assertTrue(shown, page)
-            for code in shown:
-                indented = textwrap.indent(code, "    ")
-                self.assertTrue(code in source or indented in source, code)
+        (code,) = code_blocks("docs/guides/testing.md", "rust")
+        self.assertIn(textwrap.indent(code, "    "), source)
 
     def test_the_example_file_passes_the_check_without_a_warning(self):
         (text,) = code_blocks("docs/configuration.md", "toml")

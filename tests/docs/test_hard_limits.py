@@ -11,7 +11,8 @@ import tomllib
 from tests.docs.terminal import BINARY, ROOT
 from tests.support.server import BUCKET, Server
 
-PAGE = (ROOT / "docs/hard-limits.md").read_text()
+LIMITS = (ROOT / "docs/limits.md").read_text()
+PAGE = LIMITS.split("\n## Hard limits\n")[1].split("\n## ")[0]
 ROW = re.compile(r"^\| (.*?) \| (.*?) \|(.*)\| (\d+) \|$", re.M)
 JSON = {"Content-Type": "application/json"}
 NAMES = (f"/{BUCKET}/s{number}" for number in count())

@@ -7,10 +7,11 @@ import unittest
 
 from tests.docs.terminal import ROOT, Terminal, block, code_blocks, set_up
 
-GUIDE = "docs/guides/roles.md"
-BLOCKS = _, SERVE, ROLES, TICKET, CHANGE = (
+GUIDE = "docs/guides/sharing.md"
+BLOCKS = _, _, SERVE, ROLES, TICKET, CHANGE = (
+    "headwater serve --auth --bucket team",  # test_scope_streams.py
     "export HEADWATER_ROOT_KEY",
-    "headwater serve",
+    "headwater serve --auth --bucket help",
     "headwater create help/role.",
     "headwater create help/ticket.",
     "headwater append",

@@ -12,7 +12,7 @@ from tests.support.server import eventually
 RECOVERY = "docs/recovery.md"
 MOVE_GUIDE = "docs/guides/several-clusters.md"
 _, JWT = code_blocks("docs/users.md", "python")
-(SERVE,) = block("docs/guides/sharing.md", "headwater serve")
+(SERVE,) = block("docs/guides/sharing.md", "headwater serve --auth --bucket team")
 OLD, NEW = "http://127.0.0.1:4437", "http://127.0.0.1:4438"
 
 

@@ -35,7 +35,7 @@ QUESTIONS = {
     "how do I add a password?": "access.html#access-control",
     "how do I list streams?": "http.html#create-buckets-and-list-streams",
     "how do I write to PostgreSQL and a stream?": "outbox.html",
-    "how do I give staff other rights?": "roles.html",
+    "how do I give staff other rights?": "sharing.html#rights-by-role",
     "what do I do after a 410?": "concepts.html#after-a-410",
     "can I edit a message?": "concepts.html#messages-are-immutable",
 }
