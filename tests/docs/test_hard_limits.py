@@ -92,7 +92,7 @@ REQUESTS = {
         send("POST", "/-/keys", {"scopes": [f"{BUCKET}/{it}:read" for it in range(n)]})
     ],
 }
-KEYS = "[idempotency keys of a stream](#a-key-for-each-message) in 7 days"
+KEYS = "[idempotency keys of a stream](#keys-of-a-stream) in 7 days"
 #: The file, the constant and the error code of each limit that takes long to reach.
 CONSTANTS = {
     "streams in a chain of forks": ("values.rs", "FORK_DEPTH_MAX", "FORK_TOO_DEEP"),
