@@ -90,21 +90,25 @@ def _microseconds_a_replay(pid: int, chats: Chats, numbers: range) -> float:
     return seconds / len(numbers) * 1e6
 
 
+def anonymous_mb(pid: int) -> float:
+    status = Path(f"/proc/{pid}/status").read_text()
+    return int(re.findall(r"RssAnon:\s*(\d+)", status)[0]) * 1024 / 1e6
+
+
 def figures(pid: int, chats: Chats, is_rival: bool) -> dict[str, object]:
     writer = RivalWriter(chats) if is_rival else Writer(chats)
     costs = []
-    memory_kib = 0
+    memory = 0.0
     for generations in range(AGES, AGES + MOMENTS):
         writer.complete(generations)
         for age in range(AGES):
             writer.write()
             costs.append(_microseconds_a_replay(pid, chats, chats_to_replay(generations, age)))
-        status = Path(f"/proc/{pid}/status").read_text()
-        memory_kib = max(memory_kib, int(re.findall(r"RssAnon:\s*(\d+)", status)[0]))
+        memory = max(memory, anonymous_mb(pid))
     return {
         CPU: round(statistics.mean(costs), 1),
         "median_cpu_us": statistics.median(costs),
         "worst_cpu_us": max(costs),
         "cpu_us_by_moment_and_age": [round(cost) for cost in costs],
-        MEMORY: memory_kib * 1024 / 1e6,
+        MEMORY: memory,
     }

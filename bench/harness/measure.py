@@ -7,13 +7,15 @@ import os
 import shutil
 import subprocess
 from collections.abc import Callable
-from contextlib import ExitStack
+from contextlib import ExitStack, closing
 from pathlib import Path
 
 from tests.stores import stores
 
-from . import busy_replay, credentials, nginx
+from . import busy_replay, credentials, nginx, rates
 from .chats import Chats, WrongResponse
+from .clients import Clients
+from .ordinary import CLIENTS, ORDINARY, Target
 from .quiet import Moment, say, wait_until_quiet
 from .restarts import filled_and_restarted
 from .servers import BUCKET, ROOT, Installation, NotThere, home, proxying, serving
@@ -64,13 +66,15 @@ def measure(installation, work, name, options, folder):
             return _as_static_file(installation, folder, ask)
         if work.is_busy_replay:
             return _busy_replay(installation, work, name, folder)
+        if work.is_ordinary:
+            return _ordinary(installation, work, name, options, folder)
         if work.restarts:
             return filled_and_restarted(installation, name, folder, ask)
         with home(name, folder) as path:
             flags = credentials.server_flags(path) if work.has_tls else []
             with serving(installation, name, path, *flags) as server:
                 return ask(*server, *_client_flags(work, path))
-    except (NotThere, WrongResponse, stores.NotInstalled) as error:
+    except (NotThere, WrongResponse, ConnectionError, stores.NotInstalled) as error:
         return {"error": str(error)}
 
 
@@ -90,6 +94,16 @@ def _busy_replay(installation, work, name, folder):
         server = serving(installation, name, path, *flags.split(), environment=environment)
         process, url = stack.enter_context(server)
         return busy_replay.figures(process.pid, Chats(url, BUCKET), name in RIVAL)
+
+
+def _ordinary(installation, work, name, options, folder):
+    with (
+        home(name, folder) as path,
+        serving(installation, name, path) as (process, url),
+        closing(Clients(url, CLIENTS)) as clients,
+    ):
+        target = Target(clients, process.pid, f"/{BUCKET}/{work.name}", name in RIVAL)
+        return rates.figures(ORDINARY[work.name], target, options.seconds)
 
 
 def _behind_nginx(installation, work, folder, ask):

@@ -2,13 +2,14 @@
 
 from collections.abc import Iterator, Sequence
 from itertools import product
+from statistics import geometric_mean
 
 from .chart import Bar, chart
-from .results import Measured, cpu_figure, middle, origin
+from .results import Result, costs, cpu_figure, middle, origin
 from .servers import ROOT, SERVERS
 from .table import UNITS, number, row, spread
 from .verdicts import LEAD_MIN, RIVALS, VERDICTS, verdicts
-from .works import GUIDED_BUILD, MEMORY, WORKS, Work
+from .works import GUIDED_BUILD, MEMORY, PARTS, RIVAL, WORKS, Work
 
 #: From here on other work on the machine may have changed the figures, and causes a warning.
 OTHERS_CORES_MAX = 0.3
@@ -19,13 +20,16 @@ DETAILS_PAGE = ROOT / "docs" / "reference" / "benchmarks.md"
 INTERFACES_HEADING = "## Packages and commands"
 
 BUSY_CLIENT = "none, its client is `bench/harness/busy_replay.py`"
+LEADING_HEADINGS = """\
+| workload | Headwater | rival | its result | speed-up | range | CPU speed-up | memory MB | its MB |
+| --- | ---: | --- | ---: | ---: | ---: | ---: | ---: | ---: |"""
 WORKS_HEADING = "| workload | rounds | arguments |\n| --- | ---: | --- |"
 
 LEADING = """# Benchmarks
 
 How fast is it? This page compares Headwater's throughput and latency with those of its rivals, on
 the main workloads. [More results]({details}) cover other workloads and servers.
-The last section times the [packages and commands](#packages-and-commands), and another page
+The last section sums up the [packages and commands](#packages-and-commands), and another page
 compares [event sourcing with PostgreSQL](sizing.md#event-sourcing).
 
 The speed-up says how many times better Headwater's result is; below 1, the rival wins. The range
@@ -35,9 +39,7 @@ them.
 
 The figures in this table are from {origin}.
 The [method](#method) names the commit and the machine.
-
-| workload | Headwater | rival | its result | speed-up | range | CPU speed-up | memory MB | its MB |
-| --- | ---: | --- | ---: | ---: | ---: | ---: | ---: | ---: |"""
+"""
 
 REMARKS = """![The results as bars]({image})
 
@@ -46,18 +48,28 @@ keeps the newest messages in a [cache of its own](reference/memory.md#caches-and
 `--memory` reduces.
 
 The first replay of a chat is averaged over chats that are up to four minutes old. Headwater reads
-them from [its cache or a segment](reference/memory.md#replays-of-chats). The last section also
+them from [its cache or a segment](reference/memory.md#replays-of-chats). The second page also
 times a chat that was written a moment ago.
 
 Append rates depend heavily on the machine, and the fastest server can differ too. Measure them on
 your own hardware.
 """
 
+ORDINARY = """## Ordinary requests
+
+These rows time the requests that most applications send, without TLS or a credential. An event is
+JSON of 130 bytes. The figures are from {origin}.
+
+{table}
+
+The geometric mean of these speed-ups is {mean}, and the lowest is {lowest}.
+"""
+
 COMPARISON = """## Where Headwater leads and trails
 
 Headwater *leads* in a topic if it was at least {lead} times as good in every round of each of its
-workloads, because a smaller advantage can vanish on another machine. It *trails* if it was worse in
-every round of one workload, by any amount. The rest is *about equal*.
+rows on both pages, because a smaller advantage can vanish on another machine. It *trails* if it was
+worse in every round of one row, or {lead} times worse in the median. The rest is *about equal*.
 
 {table}
 """
@@ -86,12 +98,16 @@ bench/run
   acts as a remote client: it accepts gzip, and sends a proxy's `Via` header.
 - For the first replay, `ds-rust` gets each chat in one append, and always uses its own disk. With
   `--durable-in`, Headwater uses MinIO on the same machine.
+- For the ordinary requests, the client is `wrk`, with 64 connections unless the row says otherwise.
+  It cannot send `HEAD` or a live read, so those rows have a slower client, and compare CPU time.
 - Every server has each write on disk before it responds.
+- A run with `--works` replaces the results of those workloads, and keeps all others.
 """
 
 DETAILS = """# More benchmark results
 
 This page adds workloads and servers to the [benchmarks]({leading}), which describe the method.
+The figures are from {origin}.
 
 Here, the range shows the lowest and highest result of all rounds. The speed-up compares Headwater
 with the server in that row; if Headwater has no row, its result is on the first page. CPU is the
@@ -102,23 +118,23 @@ of one read's body on the network, while MB/s counts decompressed bytes.
 | --- | --- | ---: | ---: | ---: | ---: | ---: | ---: |"""
 
 
-def leading_page(results: Sequence[Measured], details: str, image: str) -> str:
+def leading_page(results: Sequence[Result], details: str, image: str) -> str:
     """`details` and `image` are the links to the second page and to the chart."""
-    leading = [it for it in results if WORKS[it.work].leading_rivals]
-    rows = [line for measured in leading for line in _leading_rows(measured)]
+    leading = _part("leading", results)
     names = {name for measured in results for name in _published_servers(measured)}
     servers = [row(it.name, it.what) for it in SERVERS.values() if it.name in names]
     introduction = LEADING.format(details=details, origin=origin(leading or results))
-    parts = [introduction, *rows, "", REMARKS.format(image=image)]
-    parts += [*_notes(leading), _comparison(results), _guided_build(results)]
+    parts = [introduction, _leading_table(leading), "", REMARKS.format(image=image)]
+    parts += [*_notes(leading), *_ordinary(_part("ordinary", results))]
+    parts += [_comparison(results), _guided_build(results)]
     parts += [METHOD, *_setups(results), ""]
     return "\n".join([*parts, "| server | |", "| --- | --- |", *servers, ""])
 
 
-def leading_chart(results: Sequence[Measured]) -> str:
+def leading_chart(results: Sequence[Result]) -> str:
     """The chart of the leading rows, as SVG."""
     groups = []
-    for measured in results:
+    for measured in _part("leading", results):
         work = WORKS[measured.work]
         names = ("headwater", *work.leading_rivals)
         values = {name: measured.figure(name, work.figures[0]) for name in names}
@@ -128,17 +144,18 @@ def leading_chart(results: Sequence[Measured]) -> str:
     return chart(groups)
 
 
-def details_page(results: Sequence[Measured], leading: str) -> str:
+def details_page(results: Sequence[Result], leading: str) -> str:
     """`leading` is the link to the first page."""
     rows = [line for measured in results for line in _detailed_rows(measured)]
     shown = [measured for measured in results if _further_figures(measured)]
-    return "\n".join([DETAILS.format(leading=leading), *rows, "", *_notes(shown)])
+    introduction = DETAILS.format(leading=leading, origin=origin(shown or results))
+    return "\n".join([introduction, *rows, "", *_notes(shown)])
 
 
 def with_works(readme: str) -> str:
     """The README of the harness, with the current table of works at its end."""
     rows = []
-    for work in WORKS.values():
+    for work in (it for it in WORKS.values() if not it.is_ordinary):
         others = "".join(f"; for {name} `{it}`" for name, it in work.arguments_of.items())
         client = BUSY_CLIENT if work.is_busy_replay else f"`{work.arguments}`{others}"
         rows.append(row(f"`{work.name}`", str(work.rounds), client))
@@ -155,7 +172,27 @@ def join_page(servers: str, interfaces: str) -> str:
     return f"{servers.rstrip()}\n\n{interfaces}".rstrip() + "\n"
 
 
-def _comparison(results: Sequence[Measured]) -> str:
+def _part(name: str, results: Sequence[Result]) -> list[Result]:
+    return [result for result in results if result.work in PARTS[name]]
+
+
+def _leading_table(results: Sequence[Result]) -> str:
+    return "\n".join([LEADING_HEADINGS, *(line for it in results for line in _leading_rows(it))])
+
+
+def _ordinary(results: Sequence[Result]) -> list[str]:
+    """The section on ordinary requests, if any was compared."""
+    rows = (it.leads(RIVAL[0], WORKS[it.work].figures[0]) for it in results)
+    speed_ups = [lead for leads in rows if (lead := middle(leads))]
+    if not speed_ups:
+        return _notes(results)
+    mean, lowest = number(geometric_mean(speed_ups)), number(min(speed_ups))
+    table = _leading_table(results)
+    section = ORDINARY.format(origin=origin(results), table=table, mean=mean, lowest=lowest)
+    return [section, *_notes(results)]
+
+
+def _comparison(results: Sequence[Result]) -> str:
     rows = [row("rival", *VERDICTS), row(*["---"] * 4)]
     for rival in RIVALS:
         topics = verdicts(rival, results).values()
@@ -163,7 +200,7 @@ def _comparison(results: Sequence[Measured]) -> str:
     return COMPARISON.format(lead=LEAD_MIN, table="\n".join(rows))
 
 
-def _guided_build(results: Sequence[Measured]) -> str:
+def _guided_build(results: Sequence[Result]) -> str:
     rows = []
     for measured in results:
         work = WORKS[measured.work]
@@ -173,7 +210,7 @@ def _guided_build(results: Sequence[Measured]) -> str:
             cells = map(number, (*values, middle(gains)))
             rows.append(row(_title(work, figure), *cells, spread(gains)))
     if not rows:
-        return GUIDED.format(table="This run has not compared the two builds.")
+        return GUIDED.format(table="These runs have not compared the two builds.")
     headings = row("workload", "Headwater", "profile-guided", "its speed-up", "range")
     return GUIDED.format(table="\n".join([headings, row("---", *["---:"] * 4), *rows]))
 
@@ -182,11 +219,11 @@ def _title(work: Work, figure: str) -> str:
     return f"{work.title}: {UNITS[figure]}"
 
 
-def _leading_rows(measured: Measured) -> Iterator[str]:
+def _leading_rows(measured: Result) -> Iterator[str]:
     work = WORKS[measured.work]
     for figure, rival in product(work.leading_figures, work.leading_rivals):
         leads = measured.leads(rival, figure)
-        costs = [
+        cells = [
             middle(measured.leads(rival, cpu_figure(work))),
             measured.figure("headwater", MEMORY),
             measured.figure(rival, MEMORY),
@@ -199,27 +236,27 @@ def _leading_rows(measured: Measured) -> Iterator[str]:
             number(measured.figure(rival, figure)),
             number(middle(leads)),
             spread(leads),
-            *(number(cost) if is_first else "" for cost in costs),
+            *(number(cost) if is_first else "" for cost in cells),
         )
 
 
-def _published_servers(measured: Measured) -> list[str]:
+def _published_servers(measured: Result) -> list[str]:
     return [name for name in measured.servers if SERVERS[name].what]
 
 
-def _further_servers(measured: Measured, figure: str) -> list[str]:
+def _further_servers(measured: Result, figure: str) -> list[str]:
     """The servers whose result for `figure` is not on the first page."""
     work = WORKS[measured.work]
     shown = ("headwater", *work.leading_rivals) if figure in work.leading_figures else ()
     return [name for name in _published_servers(measured) if name not in (*shown, GUIDED_BUILD)]
 
 
-def _further_figures(measured: Measured) -> list[str]:
+def _further_figures(measured: Result) -> list[str]:
     """The figures that have a row on the second page."""
     return [it for it in WORKS[measured.work].figures if _further_servers(measured, it)]
 
 
-def _detailed_rows(measured: Measured) -> Iterator[str]:
+def _detailed_rows(measured: Result) -> Iterator[str]:
     work = WORKS[measured.work]
     for position, figure in enumerate(_further_figures(measured)):
         is_first = figure == work.figures[0]
@@ -227,13 +264,12 @@ def _detailed_rows(measured: Measured) -> Iterator[str]:
         for name in _further_servers(measured, figure):
             values = measured.values(name, figure)
             lead = None if name == "headwater" else middle(measured.leads(name, figure))
-            costs = (cpu_figure(work), "sent_kb_per_read", MEMORY)
-            cells = [number(measured.figure(name, cost)) if is_first else "" for cost in costs]
+            cells = [number(measured.figure(name, it)) if is_first else "" for it in costs(work)]
             yield row(title, name, number(middle(values)), spread(values), number(lead), *cells)
             title = ""
 
 
-def _setups(results: Sequence[Measured]) -> Iterator[str]:
+def _setups(results: Sequence[Result]) -> Iterator[str]:
     """A row for each run that has contributed results."""
     yield "| run | date | versions | machine | a round |\n| --- | --- | --- | --- | --- |"
     for setup in dict.fromkeys(measured.setup for measured in results):
@@ -241,7 +277,7 @@ def _setups(results: Sequence[Measured]) -> Iterator[str]:
         yield row(f"`{setup.command}`", setup.date, setup.versions, setup.machine, length)
 
 
-def noise_warnings(results: Sequence[Measured]) -> list[str]:
+def noise_warnings(results: Sequence[Result]) -> list[str]:
     """Names the works to measure again, because the machine was busy."""
     return [
         f"warning: other processes used {cores:.1f} cores while {name} ran {it.work}"
@@ -251,7 +287,7 @@ def noise_warnings(results: Sequence[Measured]) -> list[str]:
     ]
 
 
-def _notes(results: Sequence[Measured]) -> list[str]:
+def _notes(results: Sequence[Result]) -> list[str]:
     """What a reader of the table has to know besides."""
     runs = [(measured, name) for measured in results for name in measured.servers]
     notes = [f"- {name} failed in {it.work}: {why}" for it, name in runs if (why := it.error(name))]

@@ -3,7 +3,7 @@
 import re
 from collections.abc import Iterable, Sequence
 
-from .results import Measured, origin
+from .results import Result, origin
 from .table import number, row
 from .verdicts import LEADS, RIVALS, TRAILS, Rival, verdicts
 from .works import WORKS
@@ -33,7 +33,7 @@ without an object store. The [benchmarks](docs/benchmarks.md) have the method an
 """
 
 
-def with_figures(readme: str, results: Sequence[Measured]) -> str:
+def with_figures(readme: str, results: Sequence[Result]) -> str:
     """The README with the figures and the verdicts of `results`, which have each work of `ROWS`."""
     by_work = {measured.work: measured for measured in results}
     shown = [by_work[work] for work in ROWS]
@@ -56,13 +56,13 @@ def with_lost_cases(readme: str, lost: int, compared: int) -> str:
     return changed
 
 
-def _row(measured: Measured) -> str:
+def _row(measured: Result) -> str:
     title, unit = ROWS[measured.work]
     figure = measured.figure("headwater", WORKS[measured.work].figures[0])
     return row(title, "failed" if figure is None else f"{number(figure)} {unit}")
 
 
-def _comparison(rival: Rival, results: Sequence[Measured]) -> str:
+def _comparison(rival: Rival, results: Sequence[Result]) -> str:
     """One sentence, or none if the rival was not measured."""
     found = verdicts(rival, results)
     if not any(found.values()):

@@ -1,6 +1,7 @@
 """What was measured. Each work has a file, so that several runs add up to the same pages."""
 
 import json
+from abc import ABC, abstractmethod
 from collections.abc import Iterable, Mapping
 from dataclasses import asdict, dataclass
 from pathlib import Path
@@ -8,7 +9,7 @@ from statistics import median
 from typing import Any
 
 from .servers import SERVERS, build_name
-from .works import CPU, WORKS, Work
+from .works import CPU, MEMORY, WORKS, Work
 
 #: What `headwater bench --json` has printed for one server in one round.
 Figures = Mapping[str, Any]
@@ -29,11 +30,37 @@ class Setup:
 
 
 @dataclass(frozen=True)
-class Measured:
-    """All rounds of one work."""
+class Result(ABC):
+    """What the pages need to know of one work."""
 
     work: str
     setup: Setup
+
+    @property
+    @abstractmethod
+    def servers(self) -> list[str]:
+        """Those that were measured, in the order of the list of servers."""
+
+    @abstractmethod
+    def values(self, server: str, figure: str) -> list[float]:
+        """The results of the rounds."""
+
+    @abstractmethod
+    def leads(self, rival: str, figure: str) -> list[float]:
+        """The factors by which Headwater was ahead of `rival` in the rounds."""
+
+    @abstractmethod
+    def error(self, server: str) -> str | None:
+        """The first thing that went wrong in any round, if anything did."""
+
+    def figure(self, server: str, figure: str) -> float | None:
+        return middle(self.values(server, figure))
+
+
+@dataclass(frozen=True)
+class Measured(Result):
+    """All rounds of one work."""
+
     #: The figures of each server.
     rounds: list[dict[str, Figures]]
 
@@ -44,28 +71,19 @@ class Measured:
 
     @property
     def servers(self) -> list[str]:
-        """Those that were measured, in the order of the list of servers."""
         return [name for name in SERVERS if any(name in figures for figures in self.rounds)]
 
     def values(self, server: str, figure: str) -> list[float]:
-        """One for each round that has the figure."""
         values = (_value(figures, server, figure) for figures in self.rounds)
         return [value for value in values if value is not None]
 
-    def figure(self, server: str, figure: str) -> float | None:
-        return middle(self.values(server, figure))
-
     def leads(self, rival: str, figure: str) -> list[float]:
-        """For each round, the factor by which Headwater is ahead of `rival`.
-
-        What slows a whole round down slows both servers, and leaves their ratio alone.
-        """
+        """What slows a whole round down slows both servers, and leaves their ratio alone."""
         order = ("headwater", rival) if figure.endswith("_per_s") else (rival, "headwater")
         pairs = ([_value(figures, name, figure) for name in order] for figures in self.rounds)
         return [above / below for above, below in pairs if above is not None and below]
 
     def error(self, server: str) -> str | None:
-        """The first thing that went wrong in any round, if anything did."""
         runs = (figures.get(server, {}) for figures in self.rounds)
         return next(filter(None, (it.get("error") or it.get("first_failure") for it in runs)), None)
 
@@ -77,10 +95,15 @@ def load(folder: Path) -> list[Measured]:
     return [Measured(it["work"], Setup(**it["setup"]), it["rounds"]) for it in saved]
 
 
-def origin(results: Iterable[Measured]) -> str:
+def origin(results: Iterable[Result]) -> str:
     """Names each version and build of Headwater that has contributed to `results`."""
     names = (f"{build_name(it.setup.build)} of version {it.setup.version}" for it in results)
     return " and ".join(dict.fromkeys(names))
+
+
+def costs(work: Work) -> tuple[str, ...]:
+    """What the pages show beside the figures of a work."""
+    return (cpu_figure(work), "sent_kb_per_read", MEMORY)
 
 
 def cpu_figure(work: Work) -> str:

@@ -7,6 +7,7 @@ from .works import WORKS
 
 UNITS = {
     "appends_per_s": "messages/s",
+    "requests_per_s": "requests/s",
     "creates_per_s": "streams/s",
     "streams_per_s": "streams/s",
     "readers_per_s": "readers/s",

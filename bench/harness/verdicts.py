@@ -2,8 +2,10 @@
 
 from collections.abc import Sequence
 from dataclasses import dataclass
+from statistics import median
 
-from .results import Measured
+from .ordinary import APPENDS, LIVE_READS, REPLAYS, SMALL_READS, Ordinary
+from .results import Result
 from .works import MEMORY, WORKS
 
 #: A smaller advantage can vanish on another machine.
@@ -16,9 +18,10 @@ class Topic:
     """What a reader calls one or several works."""
 
     name: str
+    #: All figures of these count.
     works: tuple[str, ...]
-    #: Without it, the first figure of each work counts.
-    figure: str | None = None
+    #: A figure that also counts in every other work.
+    everywhere: str | None = None
 
 
 @dataclass(frozen=True)
@@ -31,21 +34,32 @@ class Rival:
     topics: tuple[Topic, ...]
 
 
+def _names(rows: Sequence[Ordinary]) -> tuple[str, ...]:
+    return tuple(row.name for row in rows)
+
+
+PLAIN_APPENDS = (
+    *("append-64", "append-sustained", "append-1", "append-1000", "append-16k", "append-alone"),
+    *("open-loop", *_names(APPENDS)),
+)
+
 RIVALS = (
     Rival(
         "the Rust server `durable-streams`",
         ("ds-rust", "ds-rust+nginx"),
         (
-            Topic("appends without TLS", ("append-64", "append-sustained")),
+            Topic("appends without TLS", PLAIN_APPENDS),
             Topic("appends with TLS", ("append-tls",)),
             Topic("creating streams", ("create",)),
             Topic("loading a document", ("newcomer", "newcomer-proxied")),
-            Topic("long uncompressed reads", ("catch-up-1",)),
-            Topic("live delivery", ("fan-out", "pairs")),
-            Topic("replays with gzip", ("chat-proxied",)),
-            Topic("uncompressed replays", ("chat",)),
+            Topic("small reads", _names(SMALL_READS)),
+            Topic("long uncompressed reads", ("catch-up-1", "catch-up-8")),
+            Topic("long reads with gzip", ("catch-up-1-proxied", "catch-up-8-proxied")),
+            Topic("live delivery", ("fan-out", "pairs", *_names(LIVE_READS))),
+            Topic("replays with gzip", ("chat-proxied", "replay-proxied")),
+            Topic("uncompressed replays", ("chat", "replay", *_names(REPLAYS))),
             Topic("a chat's first replay", ("busy-chat", "busy-chat-store")),
-            Topic("memory use", ("append-64",), MEMORY),
+            Topic("memory use", ("idle",), MEMORY),
         ),
     ),
     Rival(
@@ -60,25 +74,32 @@ RIVALS = (
 )
 
 
-def verdicts(rival: Rival, results: Sequence[Measured]) -> dict[str, list[str]]:
-    """The names of the topics for each verdict. A topic that lacks a result has no verdict."""
-    by_work = {measured.work: measured for measured in results}
+def verdicts(rival: Rival, results: Sequence[Result]) -> dict[str, list[str]]:
+    """The names of the topics for each verdict. A topic that lacks a result can only be lost."""
     found: dict[str, list[str]] = {verdict: [] for verdict in VERDICTS}
     for topic in rival.topics:
-        works = [_speed_ups(by_work.get(work), rival, topic) for work in topic.works]
-        if all(works):
-            found[_verdict(works)].append(topic.name)
+        rows = _speed_ups(rival, topic, results)
+        verdict = _verdict(list(rows.values()))
+        is_complete = all((work, WORKS[work].figures[0]) in rows for work in topic.works)
+        if is_complete or verdict == TRAILS:
+            found[verdict].append(topic.name)
     return found
 
 
-def _speed_ups(measured: Measured | None, rival: Rival, topic: Topic) -> list[float]:
-    if measured is None:
-        return []
-    figure = topic.figure or WORKS[measured.work].figures[0]
-    return [lead for server in rival.servers for lead in measured.leads(server, figure)]
+def _speed_ups(
+    rival: Rival, topic: Topic, results: Sequence[Result]
+) -> dict[tuple[str, str], list[float]]:
+    """The speed-ups of each measured row of a topic, by its work and its figure."""
+    rows = {}
+    for result in results:
+        own = WORKS[result.work].figures if result.work in topic.works else ()
+        for figure in filter(None, (*own, topic.everywhere)):
+            if leads := [it for server in rival.servers for it in result.leads(server, figure)]:
+                rows[result.work, figure] = leads
+    return rows
 
 
-def _verdict(works: Sequence[Sequence[float]]) -> str:
-    if any(max(speed_ups) < 1 for speed_ups in works):
+def _verdict(rows: Sequence[Sequence[float]]) -> str:
+    if any(max(speed_ups) < 1 or median(speed_ups) <= 1 / LEAD_MIN for speed_ups in rows):
         return TRAILS
-    return LEADS if all(min(speed_ups) >= LEAD_MIN for speed_ups in works) else EQUAL
+    return LEADS if all(min(speed_ups) >= LEAD_MIN for speed_ups in rows) else EQUAL

@@ -2,12 +2,15 @@
 
 from dataclasses import dataclass, field, replace
 
+from .ordinary import ORDINARY, Ordinary
+
 #: These do every work.
 BUILDS = ("headwater", "headwater-before")
 #: The harness puts this file into the working directory of the client.
 TRACE = "sveltecomponent.json"
 CPU = "server_cpu_us_per_op"
 MEMORY = "server_anonymous_mb"
+REQUEST_RATE = "requests_per_s"
 #: The harness replaces `STORE`. The short window lets it write faster than in real time.
 DURABLE_IN = "--durable-in STORE --store-window 1ms --store-timeout 1m"
 
@@ -42,6 +45,11 @@ class Work:
     rounds: int = 3
 
     @property
+    def is_ordinary(self) -> bool:
+        """Whether `ordinary.py` has its requests. The first page has a table of these works."""
+        return self.name in ORDINARY
+
+    @property
     def servers(self) -> tuple[str, ...]:
         return (*BUILDS, *self.others)
 
@@ -53,7 +61,7 @@ class Work:
 RIVAL = ("ds-rust",)
 #: The rival has neither TLS nor compression.
 PROXIED_RIVAL = ("ds-rust+nginx",)
-#: The profile-guided build does the works whose figures the README has.
+#: The profile-guided build does the ordinary requests, and the works of the README's figures.
 GUIDED_BUILD = "headwater-pgo"
 RATE = ("appends_per_s",)
 
@@ -87,13 +95,13 @@ def _leading(work: Work) -> Work:
 
 def _replay(rounds: int) -> Work:
     arguments = f"replay --streams 1000 --messages 1000 --size 100 --rounds {rounds}"
-    title = "Replay 1,000 JSON streams of 100 kB"
+    title = f"Replay 1,000 JSON streams of 100 kB, {rounds} times each"
     return Work("replay", title, arguments, ("streams_per_s",), RIVAL, takes_seconds=False)
 
 
 def _chat(rounds: int) -> Work:
     arguments = f"replay --streams 50 --messages 500 --tokens --rounds {rounds}"
-    title = "Replay chats that were written token by token"
+    title = f"Replay chats that were written token by token, {rounds} times each"
     return Work("chat", title, arguments, ("streams_per_s",), RIVAL, takes_seconds=False)
 
 
@@ -105,21 +113,26 @@ def _busy_chat(name: str, setting: str, flags: str) -> Work:
 
 
 def _catch_up(readers: int, size: int, figures: tuple[str, ...] = ("mb_per_s",)) -> Work:
-    title = f"Read {size} MiB" + (f" with {readers} readers" if readers > 1 else "")
+    title = f"Read {size} MiB repeatedly" + (f" with {readers} readers" if readers > 1 else "")
     arguments = f"catch-up --bytes {size}MiB --size 64KiB --readers {readers}"
     return Work(f"catch-up-{readers}", title, arguments, figures, RIVAL)
 
 
+def _ordinary(row: Ordinary) -> Work:
+    figure = REQUEST_RATE if row.connections else CPU
+    return _leading(Work(row.name, row.title, "", (figure,), (*RIVAL, GUIDED_BUILD)))
+
+
 DOCUMENT = Work(
     "document",
-    "Open a real document: its history as a JSON snapshot, and 100 edits",
+    "Open a real document repeatedly: its history as a JSON snapshot, and 100 edits",
     f"document --trace {TRACE} --messages 100",
     ("readers_per_s",),
     ("nginx", GUIDED_BUILD),
 )
 NEWCOMER = Work(
     "newcomer",
-    "Load a real document by bootstrap (the rival replays it)",
+    "Load a real document repeatedly by bootstrap (the rival replays it)",
     f"newcomer --trace {TRACE} --snapshot-before 500",
     ("p50_ms",),
     RIVAL,
@@ -127,7 +140,10 @@ NEWCOMER = Work(
     takes_seconds=False,
 )
 BOOTSTRAP = Work(
-    "bootstrap", "Bootstrap of 100 MB", "bootstrap --messages 100000 --size 1KiB", ("mb_per_s",)
+    "bootstrap",
+    "Bootstrap 100 MB repeatedly",
+    "bootstrap --messages 100000 --size 1KiB",
+    ("mb_per_s",),
 )
 
 WORKS = {
@@ -270,11 +286,13 @@ WORKS = {
             takes_seconds=False,
             restarts=True,
         ),
+        *map(_ordinary, ORDINARY.values()),
     ]
 }
 
-#: Names for several works: those of the first page, and the rest.
+#: Names for several works: those of the first page's two tables, and the rest.
 PARTS = {
-    "leading": [work.name for work in WORKS.values() if work.leading_rivals],
+    "leading": [it.name for it in WORKS.values() if it.leading_rivals and not it.is_ordinary],
+    "ordinary": list(ORDINARY),
     "others": [work.name for work in WORKS.values() if not work.leading_rivals],
 }

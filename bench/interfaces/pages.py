@@ -1,4 +1,4 @@
-"""The last section of both pages of benchmarks: the results, and their method."""
+"""The last section of both pages of benchmarks: a summary, and the results with their method."""
 
 from collections.abc import Callable, Sequence
 
@@ -15,13 +15,19 @@ RIVALLED = [client for client in PACKAGES if client in WITH_RIVAL]
 
 LEADING = """{heading}
 
+Each client package was timed against `ds-rust` with the official client of the same language. The
+rival is faster in {lost} of the {compared} cases. The second page has [the results]({details}),
+and those of the commands.
+"""
+
+DETAILS = """{heading}
+
 These tables time what an application calls. The rival is `ds-rust` with the official client of the
 same language. The floor is the package's HTTP library plus JSON, with no retries and no protection
-against duplicates. The second page has the [method]({details}).
-The figures are from {origin}.
+against duplicates. The figures are from {origin}.
 
-This is the speed-up over the rival. Below 1 the rival wins, which it does in {lost} of the
-{compared} cases; those are bold. crates.io has no official client, so Rust has only a floor.
+This is the speed-up over the rival. Below 1 the rival wins; those cases are bold. crates.io has no
+official client, so Rust has only a floor.
 
 {speed_ups}
 
@@ -41,12 +47,10 @@ This is the server's CPU time for a chat of 100 kB that was written a moment ago
 
 A page that only appends and follows loads {ours} kB of the TypeScript package, minified and
 gzipped, or {rival} kB of the official client.
-"""
 
-DETAILS = """{heading}
+### Method
 
-`bench/interfaces/run --pages` measures [the packages and commands]({leading}),
-and prints the time of each side.
+`bench/interfaces/run --pages` measures these tables, and prints the time of each side.
 
 - The messages are seeded JSON of about 100 bytes: edits, pieces of prose in several scripts, and
   events. A message of 1 MB has prose and 2,000 of those. The small input is a twentieth of the
@@ -93,8 +97,12 @@ def lost_cases(results: Sequence[Row], size: str = LARGE) -> tuple[int, int]:
 
 def leading_section(results: Sequence[Row], details: str) -> str:
     """`details` is the link to the section on the second page."""
-    large = [it for it in results if it.size == LARGE]
     lost, compared = lost_cases(results)
+    return LEADING.format(heading=INTERFACES_HEADING, lost=lost, compared=compared, details=details)
+
+
+def details_section(results: Sequence[Row]) -> str:
+    large = [it for it in results if it.size == LARGE]
     commands = [
         [it.title, amount(it, "ours"), amount(it, "floor"), _over_floor(it)]
         for it in large
@@ -106,12 +114,11 @@ def leading_section(results: Sequence[Row], details: str) -> str:
         if it.client == "server"
     ]
     (bundle,) = (it for it in large if it.client == "browser")
-    return LEADING.format(
+    timed = [it for it in results if it.size in PUBLISHED_SIZES and it.client != "browser"]
+    setups = dict.fromkeys((*it.setup, str(len(it.rounds))) for it in timed)
+    return DETAILS.format(
         heading=INTERFACES_HEADING,
-        details=details,
         origin=" and ".join(dict.fromkeys(it.revision for it in large)),
-        lost=lost,
-        compared=compared,
         lost_small=lost_cases(results, SMALL)[0],
         speed_ups=_by_package(large, RIVALLED, _speed_up),
         floors=_by_package(large, list(PACKAGES), _over_floor),
@@ -119,16 +126,6 @@ def leading_section(results: Sequence[Row], details: str) -> str:
         replays=table(["task", "µs a chat", "rival's µs", "speed-up"], replays),
         ours=amount(bundle, "ours"),
         rival=amount(bundle, "rival"),
-    )
-
-
-def details_section(results: Sequence[Row], leading: str) -> str:
-    """`leading` is the link to the section on the first page."""
-    timed = [it for it in results if it.size in PUBLISHED_SIZES and it.client != "browser"]
-    setups = dict.fromkeys((*it.setup, str(len(it.rounds))) for it in timed)
-    return DETAILS.format(
-        heading=INTERFACES_HEADING,
-        leading=leading,
         setups=table(["run", "date", "version", "machine", "rounds"], setups, labels=4),
     )
 

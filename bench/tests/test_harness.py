@@ -7,7 +7,7 @@ from pathlib import Path
 from types import SimpleNamespace
 from xml.etree import ElementTree
 
-from bench.harness import busy_replay, readme
+from bench.harness import busy_replay, pages, published, readme
 from bench.harness.measure import arguments_of, turns
 from bench.harness.pages import details_page, leading_chart, leading_page, noise_warnings, with_works
 from bench.harness.results import Measured, Setup, load
@@ -66,7 +66,46 @@ class ResultsTest(unittest.TestCase):
             self.assertIn(run, first_page(again, pairs))
 
 
+class PublishedTest(unittest.TestCase):
+    def test_a_summary_gives_the_same_pages_as_its_rounds(self):
+        rounds = [{"headwater": ours, "ds-rust": 10} for ours in (40, 20, 50, 25)]
+        results = [measured(it, *rounds, server_anonymous_mb=3) for it in ("append-1", "create")]
+        with tempfile.TemporaryDirectory() as folder:
+            file = Path(folder, "results.jsonl")
+            file.write_text(published.text(published.renewed([], results)))
+            summaries = published.read(file)
+        self.assertEqual(first_page(*summaries), first_page(*results))
+        self.assertEqual(second_page(*summaries), second_page(*results))
+
+    def test_a_run_replaces_only_the_older_results_of_its_works(self):
+        def on(date, work):
+            return replace(measured(work, {"headwater": 1}), setup=replace(SETUP, date=date))
+
+        earlier = [on("2027-02-01", it) for it in ("create", "fan-out", "pairs")]
+        kept = published.renewed([], earlier)
+        results = published.renewed(kept, [on("2027-02-02", "create"), on("2027-01-01", "pairs")])
+        dates = {it.work: it.setup.date[5:] for it in results}
+        self.assertEqual(dates, {"create": "02-02", "fan-out": "02-01", "pairs": "02-01"})
+
+    def test_the_pages_show_the_committed_results(self):
+        results = published.read()
+        for page, text in [
+            (pages.PAGE, leading_page(results, "reference/benchmarks.md", "benchmarks.svg")),
+            (pages.DETAILS_PAGE, details_page(results, "../benchmarks.md")),
+        ]:
+            shown, _ = pages.split_page(page.read_text())
+            self.assertEqual(shown.rstrip(), text.rstrip(), "run: bench/run --pages-only")
+
+
 class PageTest(unittest.TestCase):
+    def test_ordinary_requests_have_a_table_with_the_mean_and_the_worst(self):
+        values = {"headwater": 80, "ds-rust": 10}
+        page = first_page(measured("read-10", values), measured("head", {**values, "ds-rust": 40}))
+        section = page.split("## Ordinary requests")[1].split("\n## ")[0]
+        self.assertIn("requests/s | 80 | ds-rust | 10 | 8 |", section)
+        self.assertIn("mean CPU µs | 80 | ds-rust | 40 | 0.5 |", section)
+        self.assertIn("of these speed-ups is 2, and the lowest is 0.5.", section)
+
     def test_the_lead_is_in_the_direction_of_the_figure(self):
         values = {"headwater": 40, "ds-rust": 10}
         results = [measured("create", values), measured("fan-out", values)]
@@ -136,7 +175,7 @@ class PageTest(unittest.TestCase):
         self.assertIn("100: messages/s | 40 | 50 | 1.25 |", first_page(*results))
         self.assertIn("p99 ms | 40 | 50 | 0.8 |", first_page(*results))
         self.assertNotIn("pgo", second_page(*results))
-        self.assertIn("has not compared", first_page(measured("fan-out", {"headwater": 40})))
+        self.assertIn("have not compared", first_page(measured("fan-out", {"headwater": 40})))
 
     def test_the_chart_has_proportional_bars(self):
         image = leading_chart([measured("create", {"headwater": 40, "ds-rust": 10, "redis": 5})])
@@ -161,7 +200,9 @@ class VerdictTest(unittest.TestCase):
         return [verdict for verdict, topics in found.items() if topics]
 
     def test_a_lead_or_a_loss_has_to_hold_in_every_round(self):
-        cases = [((13, 20), LEADS), ((12, 20), EQUAL), ((5, 10), EQUAL), ((9.9, 9.8), TRAILS)]
+        cases = [((13, 20), LEADS), ((12, 20), EQUAL), ((7, 10), EQUAL), ((9.9, 9.8), TRAILS)]
+        # A large loss needs to hold only in the median.
+        cases += [((6, 7, 11), TRAILS)]
         for ours, expected in cases:
             create = measured("create", *({"headwater": it, "ds-rust": 10} for it in ours))
             self.assertEqual(self.verdict(create), [expected], ours)
@@ -171,6 +212,17 @@ class VerdictTest(unittest.TestCase):
         lost = measured("busy-chat-store", {"headwater": 11, "ds-rust": 10})
         self.assertEqual(self.verdict(won, lost), [TRAILS])
         self.assertEqual(self.verdict(won), [])
+        self.assertEqual(self.verdict(lost), [TRAILS])
+
+    def test_each_figure_of_a_work_counts(self):
+        ours, theirs = ({"bytes_per_stream": it, "bytes_per_reader": 3 - it} for it in (1, 2))
+        idle = Measured("idle", SETUP, [{"headwater": ours, "ds-rust": theirs}])
+        self.assertEqual(self.verdict(idle), [TRAILS])
+
+    def test_each_work_with_a_rival_counts_for_a_topic(self):
+        for rival in RIVALS:
+            compared = {it.name for it in WORKS.values() if {*rival.servers} & {*it.servers}}
+            self.assertEqual({work for topic in rival.topics for work in topic.works}, compared)
 
     def test_each_work_of_a_topic_has_its_rival_once(self):
         for rival in RIVALS:

@@ -95,8 +95,8 @@ class RoundsTest(unittest.TestCase):
 
 class PagesTest(unittest.TestCase):
     def test_lost_rows_are_counted_and_marked(self):
-        section = pages.leading_section(all_results(), "details.md")
-        self.assertRegex(section, r"in 1 of the\s36 cases")
+        self.assertIn("in 1 of the 36 cases", pages.leading_section(all_results(), "details.md"))
+        section = pages.details_section(all_results())
         self.assertIn("| read 200,000 messages | **0.5** | 3 | 3 |", section)
         self.assertIn("| read 200,000 messages | 2 | 2 | 2 | 2 | 2 |", section)
         self.assertIn("| first replay of 100 chats | 2,000 | 6,000 | 3 |", section)
@@ -105,7 +105,7 @@ class PagesTest(unittest.TestCase):
     def test_another_version_is_printed_but_not_published(self):
         results = all_results()
         self.assertIn("| typescript | append | small | 200 | 800 | 600 |", all_figures(results))
-        section = pages.leading_section(results, "details.md")
+        section = pages.details_section(results)
         self.assertIn("| `ls`, 20,000 streams | 200 | 100 | 2 |", section)
         self.assertNotIn("800", section)
 
@@ -116,12 +116,12 @@ class PagesTest(unittest.TestCase):
 
         results = [with_a_fast_rival(row) for row in all_results()]
         self.assertEqual(pages.lost_cases(results), (1, 36))
-        self.assertIn("the rival wins in 4 of these", pages.leading_section(results, "details.md"))
+        self.assertIn("the rival wins in 4 of these", pages.details_section(results))
 
-    def test_both_pages_name_what_was_measured(self):
+    def test_the_page_names_what_was_measured(self):
         results = all_results()
-        self.assertIn("are from Headwater abc.", pages.leading_section(results, "details.md"))
-        self.assertIn("| Headwater abc | a machine | 1 |", pages.details_section(results, "a.md"))
+        self.assertIn("are from Headwater abc.", pages.details_section(results))
+        self.assertIn("| Headwater abc | a machine | 1 |", pages.details_section(results))
 
     def test_the_pages_wait_for_each_size_and_side(self):
         first, *others = all_results()

@@ -82,7 +82,7 @@ class Readme(Terminal):
             self.assertEqual(lists, [leads, trails])
 
     def test_it_counts_the_lost_cases_as_the_benchmarks_do(self):
-        counts = re.findall(r"it does in (\d+) of the\s(\d+) cases", BENCHMARKS)
+        counts = re.findall(r"rival is faster in (\d+) of the\s(\d+) cases", BENCHMARKS)
         self.assertEqual(re.findall(r"\[(\d+) of (\d+) cases\]", README), counts)
         self.assertEqual(len(counts), 1)
 
