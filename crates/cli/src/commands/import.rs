@@ -29,7 +29,8 @@ use crate::parallel::{self, Semaphore};
 ///
 /// Copies content, content type, lifetime, snapshot and attributes, and closes the copy if the
 /// source is closed. From Headwater, also copies offsets, retention rules and idempotency keys.
-/// Notes on stderr say how the copies differ from their sources.
+/// Notes on stderr say how the copies differ from their sources. For cursors and alarms, run
+/// `headwater subscription copy` afterwards.
 ///
 /// Each copy is read back and compared, and has to be as long as its source. Running the command
 /// again compares an existing copy with its source, and appends what is missing. An existing stream

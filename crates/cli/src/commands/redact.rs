@@ -33,8 +33,8 @@ use crate::output::screen::say;
 /// Overwrite a secret with x in a stream, and keep the stream.
 ///
 /// Searches the messages, the snapshot and the attributes of the stream and of its forks, and the
-/// answers of a chat. Also finds a text that is split over messages, or has the escapes of JSON. It
-/// does not find encoded or reworded copies. The text is never printed or sent.
+/// answers of a chat. Also finds a text that is split over messages, or escaped for JSON or URLs.
+/// It does not find reworded copies, or those in Base64. The text is never printed or sent.
 ///
 /// Lists the streams that have the text, and asks for confirmation. A redaction cannot be undone.
 /// It also changes the streams that share the messages, and empties the snapshots that cover them.

@@ -82,12 +82,12 @@ fn quote(text: &str, choose: &mut impl FnMut(usize) -> usize) -> String {
             for unit in character.encode_utf16(&mut [0; 2]) {
                 let digits = format!("{unit:04x}");
                 let digits = if choice == 0 { digits.to_uppercase() } else { digits };
-                write!(quoted, "\\u{digits}").unwrap();
+                write!(quoted, "\\u{digits}").expect("a string");
             }
         } else if character == '/' && choice < 7 {
             quoted.push_str("\\/");
         } else {
-            let usual = serde_json::to_string(&character).unwrap();
+            let usual = serde_json::to_string(&character).expect("JSON");
             quoted.push_str(&usual[1..usual.len() - 1]);
         }
     }
@@ -104,7 +104,7 @@ impl Case {
     /// The bodies of the appends.
     fn bodies(&self) -> Vec<String> {
         let mut choices = self.choices.iter().cycle();
-        let choose = &mut |count: usize| choices.next().unwrap() % count;
+        let choose = &mut |count: usize| choices.next().expect("a cycle") % count;
         let middle = self.secret.floor_char_boundary(self.secret.len() / 2);
         let (first, second) = self.secret.split_at(middle);
         let mut text = format!("Use {first}{}{second} now", self.gap);
@@ -127,20 +127,20 @@ impl Case {
     /// What a reader gets from the content of the stream. All its JSON must still be valid.
     fn decode(&self, content: &str) -> String {
         let values: Vec<Value> = match FORMS[self.form].0 {
-            Form::Json | Form::ToolCalls => serde_json::from_str(content).unwrap(),
+            Form::Json | Form::ToolCalls => serde_json::from_str(content).expect("JSON"),
             Form::Lines | Form::Events => {
                 let lines = content.lines().filter(|line| !line.is_empty());
                 let parse = |line: &str| serde_json::from_str(line.trim_start_matches("data:"));
-                lines.map(|line| parse(line).unwrap()).collect()
+                lines.map(|line| parse(line).expect("JSON")).collect()
             }
             Form::Text | Form::Document => {
                 vec![serde_json::json!({ "token": content.replace('\u{1}', "") })]
             }
         };
         let own = values.iter().filter(|value| value["toolCallId"] != "b");
-        let mut text: String = own.map(|value| value["token"].as_str().unwrap()).collect();
+        let mut text: String = own.map(|value| value["token"].as_str().expect("a token")).collect();
         for _ in 0..self.levels {
-            text = serde_json::from_str(&text).unwrap();
+            text = serde_json::from_str(&text).expect("JSON");
         }
         text.replace(self.gap, "")
     }

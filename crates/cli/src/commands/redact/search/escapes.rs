@@ -1,4 +1,5 @@
-//! Decodes one level of the escapes of JSON in any bytes, and remembers where each escape was.
+//! Decodes one level of the escapes of JSON or of URLs in any bytes, and remembers where each
+//! escape was.
 
 use std::ops::Range;
 
@@ -6,8 +7,10 @@ use std::ops::Range;
 const HALF_PAIR: u8 = 0xff;
 /// The length of an escape such as `\u00e9`.
 const UNIT_BYTES: usize = 6;
+/// The length of an escape such as `%2F`.
+const PERCENT_BYTES: usize = 3;
 
-/// Bytes whose escapes are replaced. A backslash that begins no escape stays.
+/// Bytes whose escapes are replaced. A backslash or percent sign that begins no escape stays.
 pub(super) struct Decoded {
     pub(super) bytes: Vec<u8>,
     /// Whether the encoded bytes end inside an escape. `bytes` ends before that escape.
@@ -20,7 +23,7 @@ struct Escape {
     decoded: Range<usize>,
 }
 
-/// Why a backslash begins no escape.
+/// Why a backslash or percent sign begins no escape.
 enum NoEscape {
     Invalid,
     /// Further bytes can complete it.
@@ -28,20 +31,41 @@ enum NoEscape {
 }
 
 impl Decoded {
-    /// `None` if `encoded` has no escape.
-    pub(super) fn of(encoded: &[u8]) -> Option<Self> {
-        let mut at = memchr::memchr(b'\\', encoded)?;
+    /// `None` if `encoded` has no escape of JSON.
+    pub(super) fn of_json(encoded: &[u8]) -> Option<Self> {
+        Self::of(encoded, b'\\', |escape, bytes| {
+            let (character, len) = unescape(escape)?;
+            let mut buffer = [HALF_PAIR; 4];
+            let width = character.map_or(1, |it| it.encode_utf8(&mut buffer).len());
+            bytes.extend_from_slice(&buffer[..width]);
+            Ok(len)
+        })
+    }
+
+    /// `None` if `encoded` has no percent-encoded byte.
+    pub(super) fn of_url(encoded: &[u8]) -> Option<Self> {
+        Self::of(encoded, b'%', |escape, bytes| {
+            bytes.push(hexadecimal(escape, 1..PERCENT_BYTES)?.to_le_bytes()[0]);
+            Ok(PERCENT_BYTES)
+        })
+    }
+
+    /// `decode` gets the rest from each `sign` on. It appends what the escape there means, and
+    /// returns the length of that escape.
+    fn of(
+        encoded: &[u8],
+        sign: u8,
+        decode: impl Fn(&[u8], &mut Vec<u8>) -> Result<usize, NoEscape>,
+    ) -> Option<Self> {
+        let mut at = memchr::memchr(sign, encoded)?;
         let mut bytes = Vec::with_capacity(encoded.len());
         bytes.extend_from_slice(&encoded[..at]);
         let (mut escapes, mut is_cut) = (Vec::new(), false);
         while at < encoded.len() && !is_cut {
-            let rest = &encoded[at..];
-            let literal_len = match rest[0] {
-                b'\\' => match unescape(rest) {
-                    Ok((character, len)) => {
-                        let (start, mut buffer) = (bytes.len(), [HALF_PAIR; 4]);
-                        let width = character.map_or(1, |it| it.encode_utf8(&mut buffer).len());
-                        bytes.extend_from_slice(&buffer[..width]);
+            let (rest, start) = (&encoded[at..], bytes.len());
+            let literal_len = if rest[0] == sign {
+                match decode(rest, &mut bytes) {
+                    Ok(len) => {
                         escapes.push(Escape { encoded: at..at + len, decoded: start..bytes.len() });
                         at += len;
                         continue;
@@ -51,8 +75,9 @@ impl Decoded {
                         is_cut = true;
                         continue;
                     }
-                },
-                _ => memchr::memchr(b'\\', rest).unwrap_or(rest.len()),
+                }
+            } else {
+                memchr::memchr(sign, rest).unwrap_or(rest.len())
             };
             bytes.extend_from_slice(&rest[..literal_len]);
             at += literal_len;
@@ -117,7 +142,13 @@ fn code_unit(text: &[u8]) -> Result<u32, NoEscape> {
     if byte(0)? != b'\\' || byte(1)? != b'u' {
         return Err(NoEscape::Invalid);
     }
-    (2..UNIT_BYTES).try_fold(0, |unit, at| {
-        Ok(unit * 16 + char::from(byte(at)?).to_digit(16).ok_or(NoEscape::Invalid)?)
+    hexadecimal(text, 2..UNIT_BYTES)
+}
+
+/// The number whose digits are at `places` in `text`.
+fn hexadecimal(text: &[u8], mut places: Range<usize>) -> Result<u32, NoEscape> {
+    places.try_fold(0, |number, at| {
+        let digit = char::from(*text.get(at).ok_or(NoEscape::Cut)?).to_digit(16);
+        Ok(number * 16 + digit.ok_or(NoEscape::Invalid)?)
     })
 }

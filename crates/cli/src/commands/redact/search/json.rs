@@ -132,7 +132,7 @@ impl Walker {
             return Role::Value(path);
         }
         let stored = &json[content.clone()];
-        let decoded = if has_escapes { Decoded::of(stored) } else { None };
+        let decoded = if has_escapes { Decoded::of_json(stored) } else { None };
         let name = decoded.as_ref().map_or(stored, |decoded| &decoded.bytes);
         let (path, is_id) = (object.path.member(name), ID_NAMES.contains(&name));
         if is_id {

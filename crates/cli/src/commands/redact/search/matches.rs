@@ -27,7 +27,7 @@ pub(crate) struct Matches {
 
 #[derive(Debug, Default)]
 struct Ranges {
-    ranges: Vec<Range<u64>>,
+    list: Vec<Range<u64>>,
     merges_adjacent: bool,
     has_too_many: bool,
 }
@@ -93,7 +93,7 @@ impl Matches {
     /// the whole text. If those are too many as well, there are none.
     pub(crate) fn ranges(&self, with_parts: bool) -> &[Range<u64>] {
         let has_parts = with_parts && !self.whole_and_parts.has_too_many;
-        if has_parts { &self.whole_and_parts.ranges } else { &self.whole.ranges }
+        if has_parts { &self.whole_and_parts.list } else { &self.whole.list }
     }
 
     /// Whether there are more than [`RANGES_MAX`] ranges to overwrite.
@@ -108,7 +108,7 @@ impl Matches {
 
     /// Whether the whole text was found.
     pub(crate) fn has_text(&self) -> bool {
-        !self.whole.ranges.is_empty() || self.whole.has_too_many || self.outside.is_some()
+        !self.whole.list.is_empty() || self.whole.has_too_many || self.outside.is_some()
     }
 
     /// The offset and the length of each part, for up to [`RANGES_MAX`] parts.
@@ -125,8 +125,8 @@ impl Matches {
 impl Ranges {
     fn add(&mut self, range: Range<u64>) {
         if !self.has_too_many {
-            self.ranges.push(range);
-            if self.ranges.len() > 2 * RANGES_MAX {
+            self.list.push(range);
+            if self.list.len() > 2 * RANGES_MAX {
                 self.merge();
             }
         }
@@ -134,22 +134,22 @@ impl Ranges {
 
     /// Sorts the ranges, and merges those that overlap.
     fn merge(&mut self) {
-        self.ranges.sort_by_key(|range| range.start);
-        self.ranges.dedup_by(|next, last| {
+        self.list.sort_by_key(|range| range.start);
+        self.list.dedup_by(|next, last| {
             let is_merged = next.start < last.end + u64::from(self.merges_adjacent);
             if is_merged {
                 last.end = last.end.max(next.end);
             }
             is_merged
         });
-        if self.ranges.len() > RANGES_MAX {
-            (self.ranges, self.has_too_many) = (Vec::new(), true);
+        if self.list.len() > RANGES_MAX {
+            (self.list, self.has_too_many) = (Vec::new(), true);
         }
     }
 
     /// The ranges must be merged.
     fn contains(&self, offset: u64) -> bool {
-        let index = self.ranges.partition_point(|range| range.end <= offset);
-        self.ranges.get(index).is_some_and(|range| range.contains(&offset))
+        let index = self.list.partition_point(|range| range.end <= offset);
+        self.list.get(index).is_some_and(|range| range.contains(&offset))
     }
 }

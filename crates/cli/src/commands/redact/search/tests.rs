@@ -320,6 +320,21 @@ fn a_part_has_whole_characters_and_escapes() {
 }
 
 #[test]
+fn a_percent_encoded_text_is_found_and_so_is_one_that_only_looks_encoded() {
+    let url = "?key=a%2Fb%2bc%C3%A4d&n=5%";
+    for cut in 0..url.len() {
+        let (first, second) = url.split_at(cut);
+        let masked = overwritten("a/b+cäd", Mode::Text, &[first, second]);
+        assert_eq!(masked, "?key=xxxxxxxxxxxxxxxx&n=5%", "{cut}");
+    }
+    assert_eq!(
+        overwritten("a/b+cd", Mode::Json, &[r#""a\/b%""#, r#""2Bcd""#]),
+        r#""xxxxx","xxxx""#
+    );
+    assert_eq!(overwritten("100%41%", Mode::Json, &[r#""100%41%""#]), r#""xxxxxxx""#);
+}
+
+#[test]
 fn a_part_is_listed_once_with_its_whole_length_and_a_whole_copy_is_none() {
     let part = KEY[..30].chars().map(|it| format!(r#"{{"id":"0","t":"{it}"}}"#));
     let messages: Vec<_> = part.chain([format!(r#"["{KEY}"]"#)]).collect();
