@@ -27,7 +27,7 @@ struct Piece {
 struct Levels<'a> {
     stored: &'a [u8],
     decoded: Vec<Decoded>,
-    json_levels: usize,
+    json_depth: usize,
 }
 
 impl Joined {
@@ -91,7 +91,7 @@ impl Joined {
         let levels = Levels::of(&self.bytes);
         let mut has_begun = levels.decoded.iter().any(|level| level.is_cut);
         let mut kept = self.bytes.len();
-        for depth in usize::from(in_strings).min(levels.json_levels)..=levels.deepest() {
+        for depth in usize::from(in_strings).min(levels.json_depth)..=levels.deepest() {
             let bytes = levels.at(depth);
             let position = |at| levels.stored_position(depth, at);
             for found in pattern.find_whole(bytes) {
@@ -139,13 +139,13 @@ impl Joined {
 
 impl<'a> Levels<'a> {
     fn of(stored: &'a [u8]) -> Self {
-        let mut levels = Self { stored, decoded: Vec::new(), json_levels: 0 };
+        let mut levels = Self { stored, decoded: Vec::new(), json_depth: 0 };
         while levels.deepest() < LEVELS_MAX
             && let Some(next) = Decoded::of_json(levels.at(levels.deepest()))
         {
             levels.decoded.push(next);
         }
-        levels.json_levels = levels.deepest();
+        levels.json_depth = levels.deepest();
         let url = Decoded::of_url(levels.at(levels.deepest()));
         levels.decoded.extend(url);
         levels

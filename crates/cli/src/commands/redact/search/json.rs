@@ -13,6 +13,11 @@ use super::escapes::Decoded;
 const INDEX_MARK: u8 = 0xfe;
 /// The members that tell apart the tokens of texts or tool calls that alternate.
 const ID_NAMES: [&[u8]; 2] = [b"id", b"toolCallId"];
+/// The member that tells apart the choices or content blocks of a model. Unlike an id, it is not
+/// beside their tokens, but in an object around them.
+const INDEX_NAME: &[u8] = b"index";
+/// A text with more strings is no token, so its later strings are not joined by an index.
+const INDEXED_MAX: usize = 1_000;
 /// Limits the memory for a line that only opens containers. Deeper strings get other paths.
 const DEPTH_MAX: usize = 10_000;
 
@@ -22,7 +27,8 @@ pub(super) enum Role {
     /// The name of a member.
     Name,
     Value(Path),
-    /// A value once more, at the end of an object with an id. The hash covers its path and that id.
+    /// A value once more, at the end of an object with an id, or of a text with an index around
+    /// it. The hash covers its path, and that id or all such indexes.
     BesideId(u64),
 }
 
@@ -44,6 +50,15 @@ pub(super) struct Walker {
     members: Vec<(Range<usize>, u64)>,
     /// The hashes of the ids of the open objects.
     ids: Vec<u64>,
+    /// The strings that are members of any object so far.
+    nested: Vec<Nested>,
+}
+
+struct Nested {
+    content: Range<usize>,
+    /// The hash of its path, and of the indexes of the closed objects around it.
+    hash: u64,
+    has_index: bool,
 }
 
 /// An open array or object, or the root, with its own path.
@@ -62,6 +77,9 @@ struct Object {
     /// Where its entries begin in the walker's lists.
     first_member: usize,
     first_id: usize,
+    first_nested: usize,
+    /// The hash of its member [`INDEX_NAME`].
+    index: Option<u64>,
 }
 
 impl Walker {
@@ -70,6 +88,7 @@ impl Walker {
         self.outer.clear();
         self.members.clear();
         self.ids.clear();
+        self.nested.clear();
         let (mut container, mut at) = (Container::Root, 0);
         while let Some(byte) = json.get(at) {
             at += 1;
@@ -108,11 +127,15 @@ impl Walker {
                 _ => {}
             }
         }
+        for nested in self.nested.iter().filter(|nested| nested.has_index) {
+            each(&nested.content, Role::BesideId(nested.hash));
+        }
     }
 
     fn object(&self, path: Path) -> Container {
         let (first_member, first_id) = (self.members.len(), self.ids.len());
-        Container::Object(Object { path, member: None, first_member, first_id })
+        let (member, first_nested, index) = (None, self.nested.len(), None);
+        Container::Object(Object { path, member, first_member, first_id, first_nested, index })
     }
 
     fn add_string(
@@ -129,15 +152,21 @@ impl Walker {
             if !is_id {
                 self.members.push((content.clone(), path.without_indexes));
             }
+            if self.nested.len() < INDEXED_MAX {
+                let (content, hash) = (content.clone(), path.without_indexes);
+                self.nested.push(Nested { content, hash, has_index: false });
+            }
             return Role::Value(path);
         }
         let stored = &json[content.clone()];
         let decoded = if has_escapes { Decoded::of_json(stored) } else { None };
         let name = decoded.as_ref().map_or(stored, |decoded| &decoded.bytes);
         let (path, is_id) = (object.path.member(name), ID_NAMES.contains(&name));
+        let value = || xxh3_64_with_seed(value_after(json, content.end + 1), path.without_indexes);
         if is_id {
-            let id = value_after(json, content.end + 1);
-            self.ids.push(xxh3_64_with_seed(id, path.without_indexes));
+            self.ids.push(value());
+        } else if name == INDEX_NAME {
+            object.index = Some(value());
         }
         object.member = Some((path, is_id));
         Role::Name
@@ -148,6 +177,11 @@ impl Walker {
         for id in self.ids.iter().skip(object.first_id).take(ID_NAMES.len()) {
             for (content, path) in self.members.iter().skip(object.first_member) {
                 each(content, Role::BesideId(id ^ path.rotate_left(1)));
+            }
+        }
+        if let Some(index) = object.index {
+            for nested in self.nested.iter_mut().skip(object.first_nested) {
+                (nested.hash, nested.has_index) = (index ^ nested.hash.rotate_left(1), true);
             }
         }
         self.members.truncate(object.first_member);

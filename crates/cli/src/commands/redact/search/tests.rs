@@ -287,6 +287,22 @@ fn tokens_that_alternate_are_joined_by_their_id() {
 }
 
 #[test]
+fn tokens_that_alternate_are_joined_by_the_indexes_around_them() {
+    for pattern in [
+        r#"{"choices":[{"index":N,"delta":{"content":"<>"}}]}"#,
+        r#"{"choices":[{"delta":{"content":"<>"},"index":N}]}"#,
+        r#"{"index":0,"delta":{"tool_calls":[{"index":N,"function":{"arguments":"<>"}}]}}"#,
+        r#"{"index":N,"delta":{"tool_calls":[{"index":0,"function":{"arguments":"<>"}}]}}"#,
+    ] {
+        let chunk = |index, token| pattern.replace('N', index).replace("<>", token);
+        let chunks = |first, second| [chunk("0", first), chunk("1", "-"), chunk("0", second)];
+        let tokens = chunks("hunt", "er2");
+        let after = overwritten("hunter2", Mode::Json, &tokens.each_ref().map(String::as_str));
+        assert_eq!(after, chunks("xxxx", "xxx").join(","));
+    }
+}
+
+#[test]
 fn tokens_are_joined_in_the_lines_of_other_streams() {
     for pattern in [
         "{\"t\":\"<>\"}\n",
