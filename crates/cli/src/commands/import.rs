@@ -219,7 +219,7 @@ impl Import<'_> {
             let from = source.path.is_none().then(|| NamespaceSettings::read(&source.client, from));
             let to = NamespaceSettings::read(self.client, to);
             if let Some(from) = &from {
-                self.results.summary.note_alarms(&source.base, from, &to.namespace);
+                self.results.summary.note_subscriptions(&source.base, from, &to.namespace);
             }
             self.results.summary.compare(from.as_ref(), Some(&to));
         }

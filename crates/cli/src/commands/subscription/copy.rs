@@ -173,7 +173,9 @@ fn create_pool(target: &Target, original: &Value, links: &Links) -> Outcome {
     };
     let (r#type, start) = (SubscriptionType::Pool, Some(SubscriptionStart::Now));
     let body = json!(NewSubscription { r#type, start, settings });
-    target.send(Method::PUT, "", Some(body), "create").map(drop)
+    target.send(Method::PUT, "", Some(body), "create").map(drop).map_err(|failure| {
+        if failure.is_missing() { failure.hint("run `headwater import` first") } else { failure }
+    })
 }
 
 fn named_streams(links: &Links) -> impl Iterator<Item = String> {

@@ -44,20 +44,32 @@ impl NamespaceSettings {
 }
 
 impl Summary {
-    /// Names the alarms of an import's source, and the command that copies them. An import copies
-    /// none, because the alarms of a copy for testing would ring too.
-    pub(crate) fn note_alarms(&mut self, url: &BaseUrl, from: &NamespaceSettings, to: &Namespace) {
-        let NamespaceSettings { namespace, alarms, .. } = from;
+    /// Names the command that copies each subscription of an import's source, and its alarms. An
+    /// import copies none, because the alarms of a copy for testing would ring too.
+    pub(crate) fn note_subscriptions(
+        &mut self,
+        url: &BaseUrl,
+        from: &NamespaceSettings,
+        to: &Namespace,
+    ) {
+        let NamespaceSettings { namespace, subscriptions, alarms, .. } = from;
         let renamed = if namespace == to { String::new() } else { format!(" --as {to}") };
         let path = namespace.to_string();
-        for (id, count) in alarms {
+        let command = |id: &str| {
             let source = url.join(&format!("/{}/{}", path.trim_start_matches('/'), escape(id)));
-            let noun = if *count == 1 { "alarm" } else { "alarms" };
+            format!("`headwater subscription copy {}{renamed}`", shell(&source))
+        };
+        if let Some(first) = subscriptions.iter().flatten().next() {
             self.notes.insert(format!(
-                "the pool {} has {count} {noun}; to move it here after the last import, run \
-                 `headwater subscription copy {}{renamed}`",
-                printable(id),
-                shell(&source)
+                "to move the subscriptions of {namespace}, copy each after the last import: {}",
+                command(first)
+            ));
+        }
+        for (id, count) in alarms {
+            let (name, noun) = (printable(id), if *count == 1 { "alarm" } else { "alarms" });
+            self.notes.insert(format!(
+                "the pool {name} has {count} {noun}, which {} copies",
+                command(id)
             ));
         }
     }

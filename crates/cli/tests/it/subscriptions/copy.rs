@@ -130,7 +130,7 @@ fn a_subscription_of_another_type_has_to_exist_and_gets_its_cursors() {
     pool(&it.old).run("rm", &[]).ok();
     pool(&it.old).run("create", &create).ok();
     seek(&it.old, &json!({ "stream": "order-2", "record": 1 }));
-    it.import(&[]);
+    assert!(it.import(&[]).contains("headwater subscription copy"));
     assert!(it.copy(&[]).fails_with(3).contains("headwater subscription create demo/expiry"));
     pool(&it.new).run("create", &create).ok();
     it.copy(&["--yes"]).ok();
