@@ -28,6 +28,12 @@ for (const kind of [YJS, LORO]) {
   const textOf = (stream, options) => kind.editStored(stream, kind.text, options)
 
   describe(kind.name, () => {
+    test("a handle for JSON is refused with the option that it lacks", async () => {
+      const path = newPath()
+      await create(path)
+      await assert.rejects(textOf(client.stream(path)), /needs the contentType/)
+    })
+
     test("all changes go out in one append, after the callback has returned", async (t) => {
       const stream = await create()
       const ada = await joinLoaded(t, kind, stream)

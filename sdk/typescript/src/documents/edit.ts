@@ -52,6 +52,10 @@ export async function editDocument<D, R>(
 ): Promise<R> {
   const { signal, onError = console.error } = options
   const stream = handle.withIncarnation()
+  const { isJson, isText } = stream.endpoint.codec
+  if (isJson || isText) {
+    throw new TypeError(`a document's stream needs the contentType "application/octet-stream"`)
+  }
   const stored = await readStored(stream, signal)
   let uncoveredBytes = sizeOf(stored.updates)
   const draft = library.load(stored, (skipped, error) => {
