@@ -6,7 +6,6 @@ Runs the guide's Python recipes for any framework in the bucket `plain`.
 import asyncio
 import os
 import sys
-from contextlib import suppress
 
 from any_framework import ask, serve
 from headwater_client import AsyncHeadwater
@@ -31,5 +30,4 @@ async def main(command, thread_id=""):
             await serve(client.bucket("plain"), events)
 
 
-with suppress(asyncio.CancelledError):
-    asyncio.run(main(*sys.argv[1:]))
+asyncio.run(main(*sys.argv[1:]))
