@@ -124,7 +124,8 @@ class Systemd(unittest.TestCase):
         self.install()
         self.type("mkdir /backup; mount -t tmpfs tmpfs /backup; headwater bucket create demo")
         often = "/etc/systemd/system/headwater-backup.timer.d/often.conf"
-        self.type(f"install -D -m 644 <(cat) {often}", "[Timer]\nOnCalendar=*:*:0/3\nAccuracySec=1\n")
+        every_3_seconds = "[Timer]\nOnCalendar=*:*:0/3\nAccuracySec=1\n"
+        self.type(f"install -D -m 644 <(cat) {often}", every_3_seconds)
         self.type("systemctl daemon-reload; systemctl enable --now headwater-backup.timer")
         for name in ("first", "second"):
             self.type(f"headwater create demo/{name} --content-type text/plain --data {name}")
