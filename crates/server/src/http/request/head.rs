@@ -5,7 +5,7 @@ use std::ops::{Deref, DerefMut};
 use headwater_core::ids::BucketId;
 use headwater_core::wire::headers::Fields;
 use headwater_core::wire::path::{self, PathError, Target};
-use headwater_core::wire::query;
+use headwater_core::wire::{pools, query};
 use http::request::Parts;
 use http::{HeaderValue, Method, StatusCode, Uri, Version, header};
 
@@ -44,9 +44,14 @@ impl Head {
     /// Whether the response can have wakes, which the handler releases if the client has left.
     #[inline]
     pub(crate) fn may_claim(&self) -> bool {
-        matches!(self.target, Ok(Target::Subscription { link: None, .. }))
-            && self.method == Method::POST
-            && matches!(self.uri.path().rsplit('/').next(), Some("claim" | "ack"))
+        match &self.target {
+            Ok(Target::Subscription { link: None, .. }) => {
+                self.method == Method::POST
+                    && matches!(self.uri.path().rsplit('/').next(), Some("claim" | "ack"))
+            }
+            Ok(target @ Target::Operational(_)) => pools::is_claim(target),
+            _ => false,
+        }
     }
 
     /// The same head, with one more extension.

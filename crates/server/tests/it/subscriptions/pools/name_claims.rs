@@ -1,5 +1,7 @@
 //! Claims on all pools of one name. All buckets have streams of the same names.
 
+use std::time::Duration;
+
 use serde_json::{Value, json};
 
 use super::{LEASE, LEASED, WAITING, ack_body, alarm_body, config, server_with, wakes};
@@ -106,6 +108,15 @@ fn a_waiting_claim_finds_a_new_bucket_but_no_other_name_and_no_base_surface() {
     reaches(&server, "headwater_pool_ready_streams", 2.0);
     customer(&server, "acme", 1);
     assert_eq!(names(connection.answer("POST")), ["acme/in.0"]);
+}
+
+#[test]
+fn a_claim_whose_client_has_left_takes_no_stream() {
+    let (server, _) = server_with(|config| config.long_poll_timeout = Duration::from_mins(10));
+    drop(waiting(&server, 1));
+    reaches(&server, WAITING, 0.0);
+    customer(&server, "acme", 1);
+    assert_eq!(wakes(server.send(claim_ready(1)))[0]["generation"], 1);
 }
 
 #[test]
