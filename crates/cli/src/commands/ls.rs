@@ -127,4 +127,6 @@ pub(crate) const BUCKETS: &[Column] = &[
     Column::new(member!(Bucket.streams), Kind::Number),
     Column::new(member!(Bucket.created_at_ms), Kind::Time).optional(2),
     Column::new(member!(Bucket.retention_rule), Kind::Text).optional(1),
+    Column::new(member!(Bucket.failing_streams), Kind::JsonOnly),
+    Column::new(member!(Bucket.oldest_pending_ms), Kind::JsonOnly),
 ];
