@@ -243,7 +243,11 @@ fn ask(agent: &Agent, server: &Server, request: &str) -> Value {
         (name.to_owned(), value.replace(boundary, "BOUNDARY"))
     };
     let headers: BTreeMap<_, _> = compared.map(shown).collect();
-    let body = answer.body().replace(boundary, "BOUNDARY");
+    let mut body = answer.body().replace(boundary, "BOUNDARY");
+    // This wait grows with the clock.
+    while let Some((before, rest)) = body.split_once(r#","oldest_pending_ms":"#) {
+        body = [before, rest.trim_start_matches(|it: char| it.is_ascii_digit())].concat();
+    }
     json!({ "status": answer.status().as_u16(), "headers": headers, "body": body })
 }
 

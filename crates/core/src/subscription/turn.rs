@@ -7,8 +7,8 @@ use super::progress::{STALLS_DELAYED, delay_ms};
 use crate::ids::Offset;
 use crate::values::StreamLease;
 
-/// The `last_error` of a stream after an expiry. Clients compare with this text, to tell the death of
-/// a worker from the error of a handler.
+/// The `last_error` of a stream after an expiry. Clients compare with this text, to tell the death
+/// of a worker from the error of a handler.
 pub const EXPIRY_ERROR: &str = "its last lease has expired";
 
 /// How a lease has ended.

@@ -69,8 +69,8 @@ impl<'app> Arrival<'app, '_> {
         self.app.access.check_host_and_origin(self.head, self.target)
     }
 
-    /// Refuses a request for a bucket that has moved, or for another cluster. That has its own keys,
-    /// so 421 has to come before 401.
+    /// Refuses a request for a bucket that has moved, or for another cluster. That has its own
+    /// keys, so 421 has to come before 401.
     fn check_placement(&self) -> Result<(), Failure> {
         let Some(engine) = self.engine else { return Ok(()) };
         if self.route.name == RouteName::ClaimPools {

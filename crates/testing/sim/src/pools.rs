@@ -10,8 +10,8 @@
 //! Only requests change an alarm, and none rings early, even if the clock is set (`alarms.rs`). In
 //! the end, workers must be able to finish all work, and each alarm must have rung.
 //!
-//! Gaps: only one bucket has a pool, only one claim waits at a time, the length of a delay is not checked, and no request has
-//! enough appends for two groups.
+//! Gaps: only one bucket has a pool, only one claim waits at a time, the length of a delay is not
+//! checked, and no request has enough appends for two groups.
 
 mod alarms;
 mod changes;

@@ -1,6 +1,6 @@
-//! Keeps a [`Pool`] in line with the log and the clock: queues its pending streams, ends its leases,
-//! and rings its alarms. [`Tracker::check`] makes a stream pending while its alarm is due, so ringing
-//! only checks the stream again at the right time, and writes nothing.
+//! Keeps a [`Pool`] in line with the log and the clock: queues its pending streams, ends its
+//! leases, and rings its alarms. [`Tracker::check`] makes a stream pending while its alarm is due,
+//! so ringing only checks the stream again at the right time, and writes nothing.
 
 use headwater_core::ids::{BucketId, StreamId, StreamName, SubscriptionName, WallTime};
 use headwater_core::subscription::{EndedTurn, LeaseEnd, Position, Quota, Verb};

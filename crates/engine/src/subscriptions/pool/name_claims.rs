@@ -161,8 +161,8 @@ impl Tracker {
         Some(())
     }
 
-    /// Fails only if no lease has begun. Each pool gives wakes, loses streams that have ended, or is
-    /// left out.
+    /// Fails only if no lease has begun. Each pool gives wakes, loses streams that have ended, or
+    /// is left out.
     fn lease_chosen(
         &mut self,
         chosen: &[Candidate],

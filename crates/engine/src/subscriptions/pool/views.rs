@@ -67,8 +67,9 @@ impl Subscriptions {
         self.shards.with_subscription(name, all).unwrap_or_default()
     }
 
-    /// The first `limit` streams after the name `after` that are leased, have stalled, or have one of
-    /// the oldest due alarms. A lease outlasts its stream, which is then listed like a missing one.
+    /// The first `limit` streams after the name `after` that are leased, have stalled, or have one
+    /// of the oldest due alarms. A lease outlasts its stream, which is then listed like a missing
+    /// one.
     pub fn active_links_now(
         &self,
         name: &SubscriptionName,

@@ -71,8 +71,8 @@ impl Access {
         admitted
     }
 
-    /// Checks the credential of a request whose route leaves that to its handler, which has found no
-    /// token of a wake. Scope streams do not count. A denial is returned as a value.
+    /// Checks the credential of a request whose route leaves that to its handler, which has found
+    /// no token of a wake. Scope streams do not count. A denial is returned as a value.
     pub(crate) async fn identify_subscriber(&self, head: &Head) -> Result<Identified, Failure> {
         // The request has its permit, and a live read takes none.
         let (target, permission) = (head.valid_target()?, Permission::Subscribe);

@@ -1,5 +1,6 @@
 //! One mixed case: its server, its model, and the requests that observe background work.
 
+use std::collections::BTreeMap;
 use std::fmt::{self, Write as _};
 
 use headwater_plain_http::Connection;
@@ -8,7 +9,6 @@ use serde_json::Value;
 
 use super::Workload;
 use super::host::{ROOT_KEY, SteppedHost, Stop};
-use super::lists::LiveList;
 use crate::ask::{Ask, Body, Expect};
 use crate::check::{self, Answer, check};
 use crate::generate::list::LISTS;
@@ -18,6 +18,13 @@ use crate::model::{Access, Deliveries, EPOCH_MS, Key, Model, Settings, frames, o
 use crate::receiver::Receiver;
 use crate::receiver::Reply::{Accepted, Done, Failed};
 use crate::rng::Rng;
+
+/// What a follower of the change feed has.
+#[derive(Default)]
+pub(super) struct LiveList {
+    pub(super) token: Option<String>,
+    pub(super) rows: BTreeMap<String, Value>,
+}
 
 /// A wake stream gets fewer pages of events at one instant.
 const EVENT_PAGES_MAX: usize = 20;

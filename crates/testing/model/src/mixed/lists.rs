@@ -5,18 +5,11 @@ use std::collections::BTreeMap;
 
 use serde_json::Value;
 
-use super::case::Case;
+use super::case::{Case, LiveList};
 use super::host::Stop;
 use crate::generate::list::{self, LISTS};
 use crate::json::{elements, text};
 use crate::rng::Rng;
-
-/// What a follower has.
-#[derive(Default)]
-pub(super) struct LiveList {
-    token: Option<String>,
-    rows: BTreeMap<String, Value>,
-}
 
 impl Case {
     /// Does what a list case does before an ordinary step.

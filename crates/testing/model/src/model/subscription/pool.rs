@@ -273,8 +273,8 @@ impl Subscription {
             last_delay.map(|start| if now < *start { ANY } else { UNCHECKED }).into();
     }
 
-    /// Adds the state of each stream to `links`. With `only_active`, it omits those without a lease,
-    /// stalls or a due alarm, and adds the leases that have outlasted their links.
+    /// Adds the state of each stream to `links`. With `only_active`, it omits those without a
+    /// lease, stalls or a due alarm, and adds the leases that have outlasted their links.
     pub(super) fn pool_links(&self, links: &Value, only_active: bool, live: &Live<'_>) -> Value {
         let mut links: BTreeMap<_, _> =
             elements(links).map(|link| (text(&link["path"]), link.clone())).collect();
