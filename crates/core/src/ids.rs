@@ -348,7 +348,7 @@ impl StreamName {
     pub fn in_bucket(bucket: &BucketId, local: &str) -> Result<Self, InvalidName> {
         let rule = if local.is_empty() || local.len() > 122 {
             "a stream id must have 1 to 122 bytes"
-        } else if memchr::memchr2(b'/', 0, local.as_bytes()).is_some() || local.contains("..") {
+        } else if memchr::memchr2(b'/', 0, local.as_bytes()).is_some() || has_twice(local, b'.') {
             "a stream id must not contain '/', NUL or '..'"
         } else if local == "streams" {
             "the stream id 'streams' is reserved for the listing"
@@ -434,6 +434,12 @@ impl StreamName {
         let slash = slash.expect("all stream names contain a slash");
         (&self.0[..slash], &self.0[slash + 1..])
     }
+}
+
+/// Whether `byte` follows itself in `text`. On a short text, `contains` is much slower.
+pub(crate) fn has_twice(text: &str, byte: u8) -> bool {
+    let bytes = text.as_bytes();
+    memchr::memchr_iter(byte, bytes).any(|at| bytes.get(at + 1) == Some(&byte))
 }
 
 /// [`StreamName`] is ordered and hashed like its text.

@@ -72,16 +72,15 @@ impl Engine {
         if let Err(refusal) = shard.state.check_name(name) {
             return StreamLookup::unserved(refusal);
         }
-        if shard
-            .state
-            .find(name)
-            .is_some_and(|stream| !stream.is_soft_deleted() && stream.expired(now))
-        {
+        let live = shard.state.live(name, now);
+        let has_expired = |stream: &Stream| !stream.is_soft_deleted() && stream.expired(now);
+        if live.is_err() && shard.state.find(name).is_some_and(has_expired) {
             drop(shard);
             return self.lookup_expired(name);
         }
-        let metadata = shard.state.live(name, now).map(Stream::metadata);
-        let durable = self.log.durable(shard.state.touched(name));
+        let metadata = live.map(Stream::metadata);
+        let touched = metadata.as_ref().map_or_else(|_| shard.state.touched(name), |it| it.lsn);
+        let durable = self.log.durable(touched);
         drop(shard);
         self.explained(name, metadata, durable)
     }
@@ -109,8 +108,10 @@ impl Engine {
         metadata: Result<StreamMetadata, Refusal>,
         durable: Durable,
     ) -> StreamLookup {
-        let bucket = name.bucket();
-        if metadata == Err(Refusal::StreamNotFound) && !bucket.is_base() {
+        if matches!(metadata, Err(Refusal::StreamNotFound))
+            && let bucket = name.bucket()
+            && !bucket.is_base()
+        {
             let shard = self.shards.get(bucket.shard());
             if let Err(refusal) = shard.state.bucket(&bucket) {
                 let durable = self.log.durable(shard.state.bucket_touched(&bucket));

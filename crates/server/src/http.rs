@@ -14,7 +14,7 @@ pub(crate) use budgets::Budgets;
 pub(crate) use request::body::{RequestBody, skip};
 pub(crate) use request::body_wake::connection_waker;
 pub(crate) use request::client::Peer;
-pub(crate) use request::head::{Head, header_elements, is_live_read, is_read};
+pub(crate) use request::head::{Head, header_elements, is_read};
 pub(crate) use request::nearby::skip_compression_if_nearby;
 pub(crate) use request::stream_ref::StreamRef;
 #[cfg(test)]
@@ -24,7 +24,7 @@ pub(crate) use response::body::{Body, DetachedBody, Stream};
 pub(crate) use response::encoders::Encoders;
 pub(crate) use response::respond::{self, Failure, HandlerResult};
 pub(crate) use response::respond::{CLOSE, Reply};
-pub(crate) use response::sendfile::{SendfileBody, SendfilePart, allow_sendfile};
+pub(crate) use response::sendfile::{SendfileBody, SendfilePart};
 pub(crate) use response::signals::ConnectionSignals;
 pub(crate) use response::whole_read::WholeRead;
 pub(crate) use shutdown::Shutdown;

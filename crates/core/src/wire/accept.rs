@@ -1,6 +1,8 @@
 //! Content negotiation for reads: the representation that `Accept` prefers
 //! (`protocol.md` §18.3; RFC 9110 §12.5.1).
 
+use smallvec::SmallVec;
+
 use crate::wire::list;
 
 /// The representations of messages. Streams that are not JSON have only the first and the last.
@@ -38,7 +40,7 @@ impl Representation {
     /// before that with them. The array is also chosen without the header, and if the client
     /// accepts none.
     pub fn choose<'a>(accept: impl IntoIterator<Item = &'a str>) -> Self {
-        let ranges: Vec<Range<'a>> = accept
+        let ranges: SmallVec<[Range<'a>; 4]> = accept
             .into_iter()
             .flat_map(|line| list::elements(line, b','))
             .filter_map(Range::parse)

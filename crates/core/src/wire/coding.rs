@@ -95,6 +95,10 @@ const COMPRESSED: [&str; 14] = [
 
 /// Whether data of this type are already compressed.
 pub fn is_compressed(content: &ContentType) -> bool {
+    // Most streams have one of the constant types, and none of these is compressed.
+    if content.is_static() {
+        return false;
+    }
     let media = content.as_str().split(';').next().unwrap_or_default().trim_ascii_end();
     let is = |other: &str| media.eq_ignore_ascii_case(other);
     let begins =

@@ -4,7 +4,7 @@ use std::ops::Range;
 
 use derive_more::Display;
 
-use crate::ids::{Incarnation, Offset, Revision};
+use crate::ids::{Incarnation, Offset};
 use crate::position::ReadTag;
 use crate::wire::accept::Representation;
 use crate::wire::coding::Coding;
@@ -15,7 +15,8 @@ const USUAL_BYTES: usize = 64;
 
 /// A strong entity tag, quotes included.
 #[derive(Debug, Clone, PartialEq, Eq, Display)]
-pub struct ETag(String);
+#[display("{}", self.as_str())]
+pub struct ETag(Vec<u8>);
 
 /// All properties that determine the bytes of a read's answer. Two reads have the same tag only if
 /// all of them are equal. So a tag never refers to other bytes, neither after a close nor for a
@@ -45,52 +46,55 @@ pub struct ReadIdentity {
 impl ETag {
     /// The tag of a read.
     pub fn of_read(read: &ReadIdentity) -> Self {
-        let form = match read.representation {
-            Representation::Array => "",
-            Representation::ArrayWithOffsets => "o",
-            Representation::Ndjson => "n",
-            Representation::RecordNdjson => "r",
-            Representation::Frames => "l",
-        };
-        let closed = if read.closed { "s" } else { "" };
-        let placeholder = if read.placeholder { "p" } else { "" };
-        let coding = match read.coding {
-            Coding::Identity => "",
-            Coding::Gzip => "g",
-            Coding::Zstd => "z",
-        };
-        let mut tag = String::with_capacity(USUAL_BYTES);
-        let mut push = |before, number| {
-            tag.push(before);
-            tag.push_str(Hex::of(number).as_str());
-        };
-        let Incarnation { stream, revision } = read.incarnation;
-        push('"', read.salt);
-        push('-', stream.0);
-        if revision != Revision::ORIGINAL {
-            push('.', revision.number().into());
+        let mut tag = Vec::with_capacity(USUAL_BYTES);
+        tag.push(b'"');
+        let incarnation = IncarnationText { salt: read.salt, incarnation: read.incarnation };
+        incarnation.write(|text| tag.extend_from_slice(text));
+        for offset in [read.start, read.end] {
+            tag.push(b'-');
+            tag.extend_from_slice(Hex::of(offset.0).digits());
         }
-        push('-', read.start.0);
-        push('-', read.end.0);
         // The letters are not hexadecimal digits, so different reads have different tags.
-        tag.extend([form, closed, placeholder, coding, "\""]);
+        tag.extend(match read.representation {
+            Representation::Array => None,
+            Representation::ArrayWithOffsets => Some(b'o'),
+            Representation::Ndjson => Some(b'n'),
+            Representation::RecordNdjson => Some(b'r'),
+            Representation::Frames => Some(b'l'),
+        });
+        tag.extend(read.closed.then_some(b's'));
+        tag.extend(read.placeholder.then_some(b'p'));
+        tag.extend(match read.coding {
+            Coding::Identity => None,
+            Coding::Gzip => Some(b'g'),
+            Coding::Zstd => Some(b'z'),
+        });
+        tag.push(b'"');
         Self(tag)
     }
 
     /// The tag of a snapshot: its digest in lower-case hexadecimal.
     pub fn of_digest(digest: &str) -> Self {
-        Self(format!("\"{digest}\""))
+        Self(format!("\"{digest}\"").into_bytes())
     }
 
     /// The tag as in a header, with its quotes.
     pub fn as_str(&self) -> &str {
+        str::from_utf8(&self.0).unwrap_or_default()
+    }
+
+    /// Like [`Self::as_str`], without its check.
+    pub fn as_bytes(&self) -> &[u8] {
         &self.0
     }
 
     /// Whether a line of `If-None-Match` matches this tag: by `*`, or by weak comparison with a tag
     /// in its list. Everything after a malformed element is ignored.
     pub fn is_named_by(&self, if_none_match: &str) -> bool {
-        let own = self.0.trim_matches('"');
+        if if_none_match.as_bytes() == self.as_bytes() {
+            return true;
+        }
+        let own = self.as_str().trim_matches('"');
         if_none_match.trim_matches([' ', '\t']) == "*"
             || listed(if_none_match).any(|tag| tag.opaque == own)
     }
@@ -158,7 +162,7 @@ pub(super) fn listed(line: &str) -> impl Iterator<Item = Listed<'_>> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::ids::StreamId;
+    use crate::ids::{Revision, StreamId};
     use proptest::prelude::*;
 
     fn forms() -> impl Iterator<Item = (Representation, Coding)> {

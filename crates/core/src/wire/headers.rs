@@ -224,6 +224,7 @@ pub struct Fields<'a> {
 
 impl<'a> Fields<'a> {
     /// The headers of one request.
+    #[inline]
     pub fn of(map: &'a HeaderMap) -> Self {
         Self { map, is_plain: !map.keys().any(is_special) }
     }
@@ -481,7 +482,7 @@ impl<'a> Fields<'a> {
 
     /// Whether `If-None-Match` matches `etag`, so that the answer is 304.
     pub fn if_none_match(self, etag: &ETag) -> bool {
-        self.lines(&IF_NONE_MATCH).any(|line| etag.is_named_by(line))
+        !self.is_plain && self.lines(&IF_NONE_MATCH).any(|line| etag.is_named_by(line))
     }
 
     /// The bytes that `Range` and `If-Range` select from a representation of `len` bytes. If a
@@ -511,6 +512,10 @@ impl<'a> Fields<'a> {
 
     /// The representation of a read that `Accept` selects.
     pub fn representation(self) -> Representation {
+        // Most clients send no preference, which needs no parsing.
+        if self.map.get_all(ACCEPT).iter().all(|line| line == "*/*") {
+            return Representation::Array;
+        }
         Representation::choose(self.lines(&ACCEPT))
     }
 

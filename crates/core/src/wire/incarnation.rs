@@ -101,8 +101,4 @@ impl Hex {
     pub(super) fn digits(&self) -> &[u8] {
         &self.padded.as_flattened()[self.zeros..]
     }
-
-    pub(super) fn as_str(&self) -> &str {
-        str::from_utf8(self.digits()).unwrap_or_default()
-    }
 }

@@ -16,7 +16,7 @@ use std::fmt::{Display, Write as _};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
 use smallvec::SmallVec;
 
-use crate::ids::{BucketId, InvalidName, StreamName, SubscriptionName};
+use crate::ids::{BucketId, InvalidName, StreamName, SubscriptionName, has_twice};
 use crate::invalid::{Invalid, code, shown};
 
 mod own;
@@ -227,7 +227,7 @@ pub fn parse(raw_path: &str) -> Result<Target, PathError> {
     } else {
         Cow::Borrowed(path)
     };
-    if path.starts_with('/') || path.ends_with('/') || path.contains("//") {
+    if path.starts_with('/') || path.ends_with('/') || has_twice(&path, b'/') {
         let detail = "a path must not have an empty segment or a slash at its end";
         return Err(Invalid::new(code::INVALID_PATH, detail).into());
     }

@@ -356,14 +356,36 @@ pub(super) fn repeated<'a>(
             || (given.contains('%') && decode(given).is_ok_and(|g| *g == *name.as_bytes()))
     };
     // A request looks for several parameters, and has few of them.
-    let raw = raw.filter(|raw| raw.contains(name) || raw.contains('%'));
+    let raw = raw.filter(|raw| may_have(raw.as_bytes(), name.as_bytes()));
     let named = pairs(raw).filter(move |(given, _)| is_named(given));
     named.map(move |(_, value)| text(name, decode(value)?))
 }
 
+/// Whether a query contains `name`, or an escape that may hide it.
+fn may_have(raw: &[u8], name: &[u8]) -> bool {
+    let initial = name.first().copied().unwrap_or(b'%');
+    raw.len() >= name.len()
+        && memchr::memchr2_iter(initial, b'%', raw)
+            .any(|at| raw[at] == b'%' || raw[at..].starts_with(name))
+}
+
 /// The names and values of a query, not decoded.
 fn pairs(raw: Option<&str>) -> impl Iterator<Item = (&str, &str)> {
-    raw.unwrap_or_default().split('&').map(|pair| pair.split_once('=').unwrap_or((pair, "")))
+    let mut rest = raw;
+    std::iter::from_fn(move || {
+        let (pair, behind) = split_at_first(rest?, b'&');
+        rest = behind;
+        let (name, value) = split_at_first(pair, b'=');
+        Some((name, value.unwrap_or_default()))
+    })
+}
+
+/// The text before an ASCII `separator`, and the text after it if there is one.
+fn split_at_first(text: &str, separator: u8) -> (&str, Option<&str>) {
+    match memchr::memchr(separator, text.as_bytes()) {
+        Some(at) => (&text[..at], Some(&text[at + 1..])),
+        None => (text, None),
+    }
 }
 
 /// The decoded value of the parameter `name` as text.
@@ -397,7 +419,15 @@ pub(crate) fn parameters<'a, const N: usize>(
     Ok(values)
 }
 
+#[inline]
 fn decode(text: &str) -> Result<Cow<'_, [u8]>, Invalid> {
+    match memchr::memchr2(b'%', b'+', text.as_bytes()) {
+        None => Ok(Cow::Borrowed(text.as_bytes())),
+        Some(_) => unescape(text),
+    }
+}
+
+fn unescape(text: &str) -> Result<Cow<'_, [u8]>, Invalid> {
     if !has_only_whole_escapes(text) {
         let detail = format!("a % must be followed by two hexadecimal digits, got {}", shown(text));
         return Err(Invalid::new(code::INVALID_QUERY, detail));

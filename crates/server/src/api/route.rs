@@ -11,7 +11,6 @@ use std::future::ready;
 
 use headwater_core::ids::{BucketId, StreamName, SubscriptionName};
 use headwater_core::wire::path::{Resource, Surface, Target};
-use headwater_core::wire::query;
 use http::Method;
 
 use super::call::HandlerFuture;
@@ -183,7 +182,7 @@ impl Route {
     pub(crate) fn is_live(&self, head: &Head) -> bool {
         match self.name {
             RouteName::Read | RouteName::Changes | RouteName::MultiRead => {
-                head.method != Method::HEAD && query::is_live(head.uri.query())
+                head.method != Method::HEAD && head.has_live_query()
             }
             name => matches!(name, RouteName::Claim | RouteName::ClaimPools),
         }

@@ -9,6 +9,7 @@ pub(crate) mod format;
 pub(crate) mod gzip;
 pub(super) mod headers;
 pub(crate) mod messages;
+pub(crate) mod page_copy;
 pub(crate) mod respond;
 pub(crate) mod rounds;
 pub(crate) mod sendfile;

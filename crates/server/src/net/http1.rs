@@ -10,7 +10,7 @@ use std::task::{Context, Poll};
 
 use bytes::Bytes;
 use futures_util::FutureExt as _;
-use http::{Method, Response, StatusCode, Version, header};
+use http::{HeaderMap, Method, Response, StatusCode, Version, header};
 use http_body::Body as _;
 use hyper::Request;
 use hyper::body::Incoming;
@@ -35,7 +35,7 @@ use crate::dispatch::{Service, Upgrade, closing_response, is_owner_check};
 use crate::http::response::signals::{HandOver, Writes};
 use crate::http::{
     CLOSE, ConnectionSignals, DetachedBody, Head, Peer, Reply, SendfileBody, WholeRead,
-    allow_sendfile, connection_waker, header_elements, is_live_read,
+    connection_waker, header_elements,
 };
 
 /// The smallest buffer limit that hyper accepts, in bytes.
@@ -259,21 +259,20 @@ impl Http1 {
             peer.mark(&mut request);
         }
         let is_closing = service.app.shutdown.is_closing();
-        if may_sendfile && goes_on(&request) && !is_closing {
-            allow_sendfile(&mut request);
-        }
+        let allows_sendfile = may_sendfile && goes_on(&request) && !is_closing;
         // The real request follows a preflight or the ping of a standby, on the same connection.
         let stays_open = is_closing && request.method() == Method::OPTIONS;
         let is_check = is_owner_check(&request);
         if is_check {
             self.is_of_standby.store(true, Ordering::Relaxed);
         }
-        let is_live = is_live_read(request.method(), request.uri());
-        let in_chunks = !is_live || takes_chunks(&request);
         let is_http_10 = request.version() == Version::HTTP_10;
         permit.share().attach(request.extensions_mut());
         let (head, body) = request.into_parts();
         let mut head = Head::new(head);
+        head.allows_sendfile = allows_sendfile;
+        let is_live = head.is_live_read();
+        let in_chunks = !is_live || takes_chunks(&head);
         let notices_close = is_live || head.may_claim();
         if notices_close {
             head.extensions.insert(Arc::clone(signals));
@@ -352,19 +351,20 @@ fn goes_on(request: &Request<Incoming>) -> bool {
     request.method() == Method::GET
         && request.version() == Version::HTTP_11
         && request.body().is_end_stream()
-        && connection_options(request).all(|option| option.eq_ignore_ascii_case(b"keep-alive"))
+        && connection_options(request.headers())
+            .all(|option| option.eq_ignore_ascii_case(b"keep-alive"))
 }
 
 /// Whether events may use chunked encoding. Not if the client sends `Connection: close`: PHP
 /// delivers a chunked response only in units of 8 KiB.
-fn takes_chunks(request: &Request<Incoming>) -> bool {
-    let has_close = connection_options(request).any(|it| it.eq_ignore_ascii_case(b"close"));
-    request.version() == Version::HTTP_11 && !has_close
+fn takes_chunks(head: &Head) -> bool {
+    let has_close = connection_options(&head.headers).any(|it| it.eq_ignore_ascii_case(b"close"));
+    head.version == Version::HTTP_11 && !has_close
 }
 
 /// The options of the `Connection` headers.
-fn connection_options(request: &Request<Incoming>) -> impl Iterator<Item = &[u8]> {
-    header_elements(request.headers(), header::CONNECTION)
+fn connection_options(headers: &HeaderMap) -> impl Iterator<Item = &[u8]> {
+    header_elements(headers, header::CONNECTION)
 }
 
 fn builder(config: &Config) -> http1::Builder {

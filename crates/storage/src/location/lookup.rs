@@ -226,9 +226,10 @@ impl Location {
         let of = |span: StreamPart, items: &[Item]| {
             let first = position(key, span, items);
             let at = (first..items.len()).take(limit.count);
-            at.map_while(|at| indexed_entry(stream, no, span, items, at))
-                .take_while(|indexed| indexed.offset < limit.to)
-                .collect()
+            let mut found = Vec::with_capacity(at.len());
+            let entries = at.map_while(|at| indexed_entry(stream, no, span, items, at));
+            found.extend(entries.take_while(|indexed| indexed.offset < limit.to));
+            found
         };
         {
             let index = self.index.read();

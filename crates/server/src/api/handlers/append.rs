@@ -183,12 +183,12 @@ fn reply(
         headers.insert(h::STREAM_CLOSED, respond::TRUE);
     }
     if let Some(ProducerSeq { epoch, seq }) = receipt.producer {
-        respond::insert(headers, h::PRODUCER_EPOCH, epoch);
-        respond::insert(headers, h::PRODUCER_SEQ, seq);
+        respond::insert_number(headers, h::PRODUCER_EPOCH, epoch);
+        respond::insert_number(headers, h::PRODUCER_SEQ, seq);
     }
     if let Some(RecordRange { start, next }) = receipt.records {
-        respond::insert(headers, h::STREAM_RECORD_START, start);
-        respond::insert(headers, h::STREAM_RECORD_NEXT, next);
+        respond::insert_number(headers, h::STREAM_RECORD_START, start.0);
+        respond::insert_number(headers, h::STREAM_RECORD_NEXT, next.0);
     }
     reply
 }

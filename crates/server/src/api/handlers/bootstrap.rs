@@ -20,7 +20,7 @@ use headwater_core::wire::multipart::{Boundary, PART_TAIL};
 use headwater_core::wire::query::refuse_live;
 use headwater_os::random;
 use headwater_storage::{BlobReader, Chunk, Reader};
-use http::{HeaderMap, HeaderValue, Method, Response, header};
+use http::{HeaderMap, HeaderValue, Method, StatusCode, header};
 use http_body_util::BodyExt as _;
 
 use self::coding::Compression;
@@ -36,7 +36,6 @@ use crate::http::response::gzip::GzipWriter;
 use crate::http::response::messages::{
     FRAME_HEADER_BYTES, MessageParts, PIECE_BYTES, capacity_for, frames_len,
 };
-use crate::http::response::spare_headers;
 use crate::http::{Body, Failure, HandlerResult, Head, Reply, StreamRef, respond};
 use crate::node::EngineHandle;
 use crate::node::engine_handle::lookup::ATTEMPTS_MAX;
@@ -45,9 +44,6 @@ use crate::node::read_cache::CachedBody;
 
 /// The content type of the first part when there is no snapshot.
 const NO_SNAPSHOT_TYPE: &str = "application/octet-stream";
-
-/// About how many headers a response has.
-const HEADERS_EXPECTED: usize = 20;
 
 /// Enough for the boundary and a usual content type.
 const PART_HEAD_BYTES_EXPECTED: usize = 128;
@@ -96,11 +92,9 @@ async fn view(
     metadata: &StreamMetadata,
 ) -> Result<Option<Reply>, Failure> {
     let framing = Framing::choose(head, metadata);
-    let mut reply = Response::new(Body::empty());
+    let mut reply = respond::to_read(StatusCode::OK, Body::empty());
     let (body_len, candidate) = (framing.body_len(metadata), candidate(metadata));
-    *reply.headers_mut() = spare_headers::take();
     let headers = reply.headers_mut();
-    headers.reserve(HEADERS_EXPECTED);
     app.encoders.vary_by(headers, candidate.compressible);
     headers.insert(header::CONTENT_LENGTH, body_len.into());
     set_headers(engine, headers, metadata, &framing);
@@ -149,7 +143,7 @@ fn set_headers(
     stream_headers(headers, metadata);
     framing.set_headers(headers, metadata);
     if metadata.is_json() {
-        respond::insert(headers, h::STREAM_RECORD_NEXT, metadata.next);
+        respond::insert_number(headers, h::STREAM_RECORD_NEXT, metadata.next.0);
     }
     headers.insert(header::CACHE_CONTROL, respond::NO_STORE);
     if metadata.snapshot.is_none() {
@@ -188,8 +182,12 @@ impl Framing {
                 respond::insert(headers, header::CONTENT_TYPE, boundary.content_type());
             }
             Self::Frames { .. } => {
-                respond::insert(headers, header::CONTENT_TYPE, Representation::Frames.media_type());
-                respond::insert(headers, h::STREAM_SNAPSHOT_CONTENT_TYPE, snapshot_type(metadata));
+                respond::content_type(headers, Representation::Frames.media_type());
+                respond::insert_text(
+                    headers,
+                    h::STREAM_SNAPSHOT_CONTENT_TYPE,
+                    snapshot_type(metadata),
+                );
             }
         }
     }

@@ -24,7 +24,7 @@ use crate::common::metrics::{LiveKind, OpenGuard};
 use crate::config::Config;
 use crate::http::access::admission::principal;
 use crate::http::response::signals::ConnectionSignals;
-use crate::http::{Encoders, Failure, HandlerResult, Head, Reply, respond};
+use crate::http::{Body, Encoders, Failure, HandlerResult, Head, Reply, respond};
 use crate::node::EngineHandle;
 use crate::node::engine_handle::watch::reached;
 
@@ -253,7 +253,7 @@ fn nothing(
     metadata: &StreamMetadata,
     query: &ReadQuery,
 ) -> Reply {
-    let mut reply = respond::status(StatusCode::NO_CONTENT);
+    let mut reply = respond::to_read(StatusCode::NO_CONTENT, Body::empty());
     let headers = reply.headers_mut();
     respond::next_offset(headers, metadata.tail);
     headers.insert(h::STREAM_UP_TO_DATE, respond::TRUE);
@@ -261,8 +261,8 @@ fn nothing(
     stream_headers(headers, metadata);
     encoders.vary(headers, metadata);
     if metadata.is_json() {
-        respond::insert(headers, h::STREAM_RECORD_START, metadata.next);
-        respond::insert(headers, h::STREAM_RECORD_NEXT, metadata.next);
+        respond::insert_number(headers, h::STREAM_RECORD_START, metadata.next.0);
+        respond::insert_number(headers, h::STREAM_RECORD_NEXT, metadata.next.0);
     }
     if metadata.closed {
         headers.insert(h::STREAM_CLOSED, respond::TRUE);
@@ -275,5 +275,5 @@ fn nothing(
 fn add_cursor(reply: &mut Reply, engine: &EngineHandle, query: &ReadQuery) {
     let now = engine.wall_time().0;
     let cursor = cursor::next(query.cursor.as_deref(), now, random::number());
-    respond::insert(reply.headers_mut(), h::STREAM_CURSOR, cursor);
+    respond::insert_number(reply.headers_mut(), h::STREAM_CURSOR, cursor);
 }

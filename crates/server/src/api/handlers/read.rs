@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use headwater_core::ids::Offset;
+use headwater_core::ids::{Incarnation, Offset};
 use headwater_core::position::{EventId, ReadTag};
 use headwater_core::stream::read::{Beyond, Start, StreamMetadata};
 use headwater_core::wire::accept::Representation;
@@ -42,42 +42,17 @@ pub(crate) async fn read(
             // The search needs the exact time of the last write.
             metadata = Box::pin(engine.requested_stream(&stream_ref)).await?;
         }
-        let event_id = if query.live == Some(Live::Sse) {
-            let offset = query::first(head.uri.query(), "offset");
-            let is_id = |text: &str| EventId::has_server_form(text, offset.as_deref());
-            last_event_id(&head.headers, head.uri.query(), is_id)?
-        } else {
-            None
-        };
-        if metadata.is_imported() {
-            let offset = query::first(head.uri.query(), "offset");
-            offset.as_deref().map_or(Ok(()), OffsetToken::check_own_form)?;
-            event_id.as_deref().map_or(Ok(()), OffsetToken::check_own_form)?;
-        }
         let is_relative = query.start.as_ref().is_some_and(ReadStart::is_relative);
-        if let Some(last) = event_id.map(|id| EventId::parse(&id)).transpose()? {
+        if let Some(last) = checked_event_id(head, &metadata, &query)? {
             let reconnect = Box::pin(reconnect(engine, &stream_ref, &metadata, last)).await?;
             let Some(rest) = reconnect.rest(query, &metadata)? else {
-                let mut reply = sse::over(engine, &metadata, &reconnect.last.offset);
-                if reconnect.is_beyond_tail(&metadata) {
-                    mark_beyond_tail(&mut reply);
-                }
-                return Ok(reply);
+                return Ok(nothing_left(engine, &metadata, &reconnect));
             };
             query = rest;
         }
         let start = metadata.start(query.start.as_ref())?;
-        let is_beyond_tail = matches!(start, Start::Beyond(_));
-        let (asked, stream, retained) =
-            (query.start.clone(), metadata.incarnation(), metadata.retained);
-        let start = match asked {
-            Some(ReadStart::Since(since)) => Box::pin(engine.start_since(&metadata, since)).await,
-            Some(ReadStart::TailBytes(count)) => {
-                Box::pin(engine.start_before_tail(&metadata, count)).await
-            }
-            _ => Ok(start),
-        };
-        let answer = match (start, query.live) {
+        let attempt = Attempt::new(&metadata, &query, &start);
+        let answer = match (exact_start(engine, &metadata, &query, start).await, query.live) {
             (Err(failure), _) => Err(failure),
             // Boxed, since each waiting long-poll would have memory for it.
             (Ok(start), None) => {
@@ -90,25 +65,108 @@ pub(crate) async fn read(
                 sse::read(engine, app, head, metadata, start, query, is_relative).await
             }
         };
-        if let Err(Failure::Problem(..) | Failure::Broken(_)) = &answer {
-            // Data discarded during the read is no damage: the read is refused, or begins anew.
-            let now = engine.requested_stream(&stream_ref).await?;
-            let start = now.start(asked.as_ref())?;
-            if now.retained != retained && start != Start::Now {
-                continue;
-            }
+        let may_be_trimmed = matches!(answer, Err(Failure::Problem(..) | Failure::Broken(_)));
+        if !(may_be_trimmed && attempt.was_trimmed(engine, &stream_ref).await?) {
+            return answer.map(|reply| attempt.complete(engine, head, &stream_ref, reply));
         }
-        let mut reply = answer?;
-        if is_beyond_tail {
+    }
+    Err(Failure::unsettled())
+}
+
+/// What is kept of a read while it makes its response, or waits for one.
+struct Attempt {
+    asked: Option<ReadStart>,
+    incarnation: Incarnation,
+    retained: Offset,
+    is_beyond_tail: bool,
+}
+
+impl Attempt {
+    fn new(metadata: &StreamMetadata, query: &ReadQuery, start: &Start) -> Self {
+        Self {
+            asked: query.start.clone(),
+            incarnation: metadata.incarnation(),
+            retained: metadata.retained,
+            is_beyond_tail: matches!(start, Start::Beyond(_)),
+        }
+    }
+
+    /// Whether data was discarded during the read. That is no damage: the read begins anew, or is
+    /// refused if its start is gone.
+    async fn was_trimmed(
+        &self,
+        engine: &EngineHandle,
+        stream_ref: &StreamRef,
+    ) -> Result<bool, Failure> {
+        let now = engine.requested_stream(stream_ref).await?;
+        let start = now.start(self.asked.as_ref())?;
+        Ok(now.retained != self.retained && start != Start::Now)
+    }
+
+    /// Adds the headers that all kinds of read have.
+    fn complete(
+        &self,
+        engine: &EngineHandle,
+        head: &Head,
+        stream_ref: &StreamRef,
+        mut reply: Reply,
+    ) -> Reply {
+        if self.is_beyond_tail {
             mark_beyond_tail(&mut reply);
         }
-        engine.set_incarnation(reply.headers_mut(), stream);
+        engine.set_incarnation(reply.headers_mut(), self.incarnation);
         if stream_ref.incarnation.is_some() && head.headers.contains_key(h::STREAM_INCARNATION) {
             respond::add_vary(reply.headers_mut(), "stream-incarnation");
         }
-        return Ok(reply);
+        reply
     }
-    Err(Failure::unsettled())
+}
+
+/// The last event that a reconnecting SSE reader has received. An imported stream refuses the
+/// offsets of its former server, there and in the query.
+fn checked_event_id(
+    head: &Head,
+    metadata: &StreamMetadata,
+    query: &ReadQuery,
+) -> Result<Option<EventId>, Failure> {
+    let offset = || query::first(head.uri.query(), "offset");
+    let event_id = if query.live == Some(Live::Sse) {
+        let is_id = |text: &str| EventId::has_server_form(text, offset().as_deref());
+        last_event_id(&head.headers, head.uri.query(), is_id)?
+    } else {
+        None
+    };
+    if metadata.is_imported() {
+        offset().as_deref().map_or(Ok(()), OffsetToken::check_own_form)?;
+        event_id.as_deref().map_or(Ok(()), OffsetToken::check_own_form)?;
+    }
+    Ok(event_id.map(|id| EventId::parse(&id)).transpose()?)
+}
+
+/// Where a read begins. For a time or a number of bytes, `start` is only the earliest possible
+/// position, and storage finds the exact one.
+async fn exact_start(
+    engine: &EngineHandle,
+    metadata: &StreamMetadata,
+    query: &ReadQuery,
+    start: Start,
+) -> Result<Start, Failure> {
+    match query.start {
+        Some(ReadStart::Since(since)) => Box::pin(engine.start_since(metadata, since)).await,
+        Some(ReadStart::TailBytes(count)) => {
+            Box::pin(engine.start_before_tail(metadata, count)).await
+        }
+        _ => Ok(start),
+    }
+}
+
+/// The response to a reconnecting SSE reader that has received everything.
+fn nothing_left(engine: &EngineHandle, metadata: &StreamMetadata, reconnect: &Reconnect) -> Reply {
+    let mut reply = sse::over(engine, metadata, &reconnect.last.offset);
+    if reconnect.is_beyond_tail(metadata) {
+        mark_beyond_tail(&mut reply);
+    }
+    reply
 }
 
 /// Tells the client that its offset was beyond the tail when the request arrived.
@@ -204,7 +262,7 @@ fn nothing_new(encoders: &Encoders, head: &Head, metadata: &StreamMetadata) -> R
         Representation::Array if metadata.is_json() => Bytes::from_static(b"[]"),
         _ => Bytes::new(),
     };
-    let mut reply = http::Response::new(Body::Full(body));
+    let mut reply = respond::to_read(StatusCode::OK, Body::Full(body));
     let page = Page { from: tail, to: tail };
     page_headers(reply.headers_mut(), metadata, page, representation);
     reply.headers_mut().insert(header::CACHE_CONTROL, respond::NO_STORE);
@@ -231,7 +289,7 @@ fn nothing_yet(
         *reply.status_mut() = StatusCode::NOT_MODIFIED;
         *reply.body_mut() = Body::empty();
     }
-    respond::insert(reply.headers_mut(), header::ETAG, etag);
+    respond::insert_bytes(reply.headers_mut(), header::ETAG, etag.as_bytes());
     respond::insert(reply.headers_mut(), h::STREAM_NEXT_OFFSET, beyond);
     reply
 }
@@ -246,7 +304,7 @@ pub(crate) async fn head(
 ) -> HandlerResult {
     let metadata = engine.requested_or_redacted(&stream_ref).await?;
     let revision = stream_ref.incarnation.map_or(metadata.revision, |named| named.revision);
-    let mut reply = http::Response::new(Body::empty());
+    let mut reply = respond::to_read(StatusCode::OK, Body::empty());
     let headers = reply.headers_mut();
     engine.set_state_tag(headers, ReadTag { revision, ..metadata.tag() });
     head_headers(engine, principal(head), headers, &metadata)?;

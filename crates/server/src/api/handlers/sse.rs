@@ -22,7 +22,7 @@ use headwater_core::wire::headers as h;
 use headwater_core::wire::query::{OffsetToken, ReadQuery, wants_envelopes};
 use headwater_core::wire::sse::{self, Control, Ids, LOOK_BACK_BYTES, TextEvents};
 use headwater_os::random;
-use http::{HeaderName, HeaderValue, Response, StatusCode, header};
+use http::{HeaderName, HeaderValue, StatusCode, header};
 use tokio::sync::watch;
 use tokio::time::Instant;
 
@@ -147,7 +147,7 @@ fn view(config: &Config, head: &Head, metadata: &StreamMetadata) -> View {
 
 /// The head of an SSE response.
 pub(crate) fn reply() -> Reply {
-    let mut reply = Response::new(Body::empty());
+    let mut reply = respond::to_read(StatusCode::OK, Body::empty());
     let headers = reply.headers_mut();
     headers.insert(header::CONTENT_TYPE, HeaderValue::from_static(sse::MEDIA_TYPE));
     headers.insert(

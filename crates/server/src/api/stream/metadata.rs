@@ -9,7 +9,7 @@ use headwater_core::stream::read::StreamMetadata;
 use headwater_core::values::WaitsFor;
 use headwater_core::wire::headers as h;
 use headwater_core::wire::path::encode_segment;
-use http::{HeaderMap, HeaderValue, header};
+use http::{HeaderMap, HeaderValue};
 
 use crate::auth::Principal;
 use crate::http::access::subscription::may_name;
@@ -29,7 +29,7 @@ pub(crate) fn head_headers(
     headers: &mut HeaderMap,
     metadata: &StreamMetadata,
 ) -> Result<(), Failure> {
-    respond::insert(headers, header::CONTENT_TYPE, metadata.content.as_str());
+    respond::content_type(headers, metadata.content.as_str());
     respond::next_offset(headers, metadata.tail);
     if metadata.closed {
         headers.insert(h::STREAM_CLOSED, respond::TRUE);
@@ -53,7 +53,7 @@ pub(crate) fn head_headers(
     }
     stream_headers(headers, metadata);
     if metadata.is_json() {
-        respond::insert(headers, h::STREAM_RECORD_NEXT, metadata.next);
+        respond::insert_number(headers, h::STREAM_RECORD_NEXT, metadata.next.0);
     }
     Ok(())
 }
@@ -64,11 +64,12 @@ pub(crate) fn stream_headers(headers: &mut HeaderMap, metadata: &StreamMetadata)
         respond::snapshot(headers, snapshot);
     }
     if metadata.is_trimmed {
-        respond::insert(headers, h::STREAM_RETAINED_OFFSET, metadata.retained);
+        respond::insert_bytes(headers, h::STREAM_RETAINED_OFFSET, &metadata.retained.digits());
     }
     if metadata.is_json() {
-        headers.insert(h::STREAM_EXTENSIONS, HeaderValue::from_static(h::EXTENSION_RECORDS));
-        headers.insert(h::STREAM_RECORD_FIRST, metadata.first.0.into());
+        headers
+            .insert(h::STREAM_EXTENSIONS, const { HeaderValue::from_static(h::EXTENSION_RECORDS) });
+        respond::insert_number(headers, h::STREAM_RECORD_FIRST, metadata.first.0);
     }
 }
 

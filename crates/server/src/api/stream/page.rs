@@ -19,14 +19,10 @@ use crate::http::response::encode::{compressed, set_coding};
 use crate::http::response::encoders::{Candidate, Compressor};
 use crate::http::response::format::{Form, Page};
 use crate::http::response::whole_read::WholeRead;
-use crate::http::response::{sendfile, spare_headers};
 use crate::http::{Body, Encoders, Failure, Head, Reply, respond};
 use crate::node::EngineHandle;
 use crate::node::engine_handle::page::{BodyOptions, SMALL_PAGE_BYTES};
 use crate::node::read_cache::Replay;
-
-/// About how many headers a page has. Reserving them at once avoids repeated growth.
-const HEADERS_EXPECTED: usize = 20;
 
 /// The lengths of the replays that are cached. A shorter one costs little more than its request.
 const CACHED_REPLAY_BYTES: RangeInclusive<u64> = 8 << 10..=2 << 20;
@@ -67,15 +63,15 @@ impl ReadKind {
     /// Whether the response needs `Content-Length`, so that its client notices if it is cut. Each
     /// deploy cuts one that `exceeds_page`, and some proxies end it with a regular last chunk.
     fn needs_length(self, head: &Head, form: &Form, exceeds_page: bool) -> bool {
-        let may_look_complete = exceeds_page || passes_http_10(head);
+        let may_look_complete = || exceeds_page || passes_http_10(head);
         match self {
             Self::TailBytes => true,
             // Nobody parses a file while it is saved.
-            Self::Download => may_look_complete,
+            Self::Download => may_look_complete(),
             Self::Page | Self::LongPoll | Self::Relative => {
                 // The readers of frames compare a page with its offsets.
                 let shows_cut = form.is_array() || matches!(form, Form::Frames { .. });
-                may_look_complete && !shows_cut
+                !shows_cut && may_look_complete()
             }
         }
     }
@@ -180,7 +176,7 @@ async fn reply(
     let (etag, fresh) =
         tagged(engine, &app.encoders, head, metadata, page, representation, needs_length);
     let mut reply = match fresh {
-        ConditionalResult::Known => respond::status(StatusCode::NOT_MODIFIED),
+        ConditionalResult::Known => respond::to_read(StatusCode::NOT_MODIFIED, Body::empty()),
         ConditionalResult::Coded(compressor) => {
             let is_replay =
                 page.to.offset == metadata.tail && asked != ReadKind::LongPoll && !exceeds_page;
@@ -189,7 +185,7 @@ async fn reply(
         }
     };
     let headers = reply.headers_mut();
-    respond::insert_text(headers, header::ETAG, etag.as_str());
+    respond::insert_bytes(headers, header::ETAG, etag.as_bytes());
     page_headers(headers, metadata, page, representation);
     headers.insert(header::CACHE_CONTROL, page.cache_control(metadata, asked));
     respond::sandbox(headers);
@@ -236,7 +232,7 @@ impl Read {
         }
         let has_records = matches!(form, Form::Records { .. });
         let with_times = has_records && wants_times(head.uri.query())?;
-        let allows_sendfile = compressor.is_none() && sendfile::allows_sendfile(head);
+        let allows_sendfile = compressor.is_none() && head.allows_sendfile;
         let options = BodyOptions { form, with_times, allows_sendfile };
         let mut body = engine.page_body(&app.budgets, metadata, page, options).await?;
         // A client that reads only the beginning of a huge stream must not pay for all.
@@ -264,13 +260,11 @@ impl Read {
 
 /// A response whose `body` is in `coding`, and has `len` bytes without it.
 fn page_response(body: Body, coding: Coding, len: Option<u64>) -> Reply {
-    let mut reply = http::Response::new(body);
+    let mut reply = respond::to_read(StatusCode::OK, body);
     let headers = reply.headers_mut();
-    *headers = spare_headers::take();
-    headers.reserve(HEADERS_EXPECTED);
     match len {
         Some(len) if coding == Coding::Identity => {
-            headers.insert(header::CONTENT_LENGTH, len.into());
+            respond::insert_number(headers, header::CONTENT_LENGTH, len);
         }
         _ => set_coding(headers, coding),
     }
@@ -342,7 +336,7 @@ pub(crate) fn page_headers(
         Representation::Array | Representation::ArrayWithOffsets => metadata.content.as_str(),
         other => other.media_type(),
     };
-    respond::insert_text(headers, header::CONTENT_TYPE, content);
+    respond::content_type(headers, content);
     respond::next_offset(headers, page.to.offset);
     let at_tail = page.to.offset == metadata.tail;
     if at_tail {
@@ -353,7 +347,7 @@ pub(crate) fn page_headers(
     }
     stream_headers(headers, metadata);
     if metadata.is_json() {
-        headers.insert(h::STREAM_RECORD_START, page.from.record.0.into());
-        headers.insert(h::STREAM_RECORD_NEXT, page.to.record.0.into());
+        respond::insert_number(headers, h::STREAM_RECORD_START, page.from.record.0);
+        respond::insert_number(headers, h::STREAM_RECORD_NEXT, page.to.record.0);
     }
 }

@@ -11,17 +11,33 @@ use http::{HeaderValue, Method, StatusCode, Uri, Version, header};
 
 use crate::http::response::respond::Failure;
 
-/// The head of a request, with what its path names. The path is parsed only here, so the URI must
-/// not be changed.
+/// The head of a request, with what its URI says. That is parsed only here, so the URI must not be
+/// changed.
 pub(crate) struct Head {
     parts: Parts,
     target: Result<Target, Box<PathError>>,
+    has_live_query: bool,
+    /// Whether its connection is unencrypted, and can be reused after a response from files.
+    pub(crate) allows_sendfile: bool,
 }
 
 impl Head {
     #[inline]
     pub(crate) fn new(parts: Parts) -> Self {
-        Self { target: path::parse(parts.uri.path()).map_err(Box::new), parts }
+        let target = path::parse(parts.uri.path()).map_err(Box::new);
+        let has_live_query = query::is_live(parts.uri.query());
+        Self { parts, target, has_live_query, allows_sendfile: false }
+    }
+
+    /// Whether the query asks to wait for new data. The route may ignore that.
+    pub(crate) fn has_live_query(&self) -> bool {
+        self.has_live_query
+    }
+
+    /// Whether this is a read that waits for new data, if it is valid.
+    pub(crate) fn is_live_read(&self) -> bool {
+        self.has_live_query
+            && (self.method == Method::GET || is_multi_read(&self.method, &self.uri))
     }
 
     /// `None` if the path names nothing.
@@ -58,7 +74,7 @@ impl Head {
     pub(crate) fn with_extension(&self, value: impl Clone + Send + Sync + 'static) -> Self {
         let mut parts = self.parts.clone();
         parts.extensions.insert(value);
-        Self::new(parts)
+        Self { allows_sendfile: self.allows_sendfile, ..Self::new(parts) }
     }
 
     /// Like [`Self::bucket`], but `None` for the base surface.
@@ -97,11 +113,6 @@ pub(crate) fn is_get(method: &Method) -> bool {
 /// Whether a request changes nothing. A multi-stream read uses `POST` for its body.
 pub(crate) fn is_read(method: &Method, uri: &Uri) -> bool {
     is_get(method) || is_multi_read(method, uri)
-}
-
-/// Whether a read waits for new data, if it is valid.
-pub(crate) fn is_live_read(method: &Method, uri: &Uri) -> bool {
-    query::is_live(uri.query()) && (method == Method::GET || is_multi_read(method, uri))
 }
 
 fn is_multi_read(method: &Method, uri: &Uri) -> bool {

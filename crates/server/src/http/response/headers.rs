@@ -6,6 +6,7 @@ use std::sync::LazyLock;
 
 use headwater_core::ids::Offset;
 use headwater_core::state::Snapshot;
+use headwater_core::wire::incarnation::IncarnationText;
 use headwater_core::wire::{cors, headers as h};
 use http::header::{self, HeaderName};
 use http::{HeaderMap, HeaderValue, StatusCode};
@@ -13,6 +14,8 @@ use smallvec::SmallVec;
 
 /// The longest offset, number or digest in a header, in bytes.
 const SHORT_VALUE_BYTES: usize = 64;
+
+const ZERO: HeaderValue = HeaderValue::from_static("0");
 
 pub(crate) const TRUE: HeaderValue = HeaderValue::from_static("true");
 pub(crate) const CLOSE: HeaderValue = HeaderValue::from_static("close");
@@ -29,25 +32,48 @@ pub(crate) const NO_CACHE: HeaderValue = HeaderValue::from_static("no-cache");
 pub(crate) fn insert(headers: &mut HeaderMap, name: HeaderName, value: impl fmt::Display) {
     // Printed on the stack first, since growing a string takes several allocations.
     let mut text = SmallVec::<[u8; SHORT_VALUE_BYTES]>::new();
-    if write!(text, "{value}").is_ok()
-        && let Ok(value) = HeaderValue::from_bytes(&text)
-    {
-        headers.insert(name, value);
+    if write!(text, "{value}").is_ok() {
+        insert_bytes(headers, name, &text);
     }
 }
 
 /// Like [`insert`], for a value that needs no printing.
 pub(crate) fn insert_text(headers: &mut HeaderMap, name: HeaderName, text: &str) {
-    if let Ok(value) = HeaderValue::from_bytes(text.as_bytes()) {
+    insert_bytes(headers, name, text.as_bytes());
+}
+
+/// Like [`insert_text`], for text that was written as bytes.
+pub(crate) fn insert_bytes(headers: &mut HeaderMap, name: HeaderName, text: &[u8]) {
+    if let Ok(value) = HeaderValue::from_bytes(text) {
         headers.insert(name, value);
     }
 }
 
+/// Like [`insert`], for a number. Zero is frequent, and needs no allocation.
+pub(crate) fn insert_number(headers: &mut HeaderMap, name: HeaderName, number: u64) {
+    headers.insert(name, if number == 0 { ZERO } else { number.into() });
+}
+
+/// Sets `Content-Type`. The most frequent one needs no allocation.
+pub(crate) fn content_type(headers: &mut HeaderMap, text: &str) {
+    const JSON: &str = "application/json";
+    if text == JSON {
+        headers.insert(header::CONTENT_TYPE, const { HeaderValue::from_static(JSON) });
+    } else {
+        insert_text(headers, header::CONTENT_TYPE, text);
+    }
+}
+
+/// Sets `Stream-Incarnation`.
+pub(crate) fn incarnation(headers: &mut HeaderMap, incarnation: IncarnationText) {
+    let mut text = Vec::with_capacity(SHORT_VALUE_BYTES);
+    incarnation.write(|part| text.extend_from_slice(part));
+    insert_bytes(headers, h::STREAM_INCARNATION, &text);
+}
+
 /// Sets `Stream-Next-Offset`: where to read on, or the offset after an append.
 pub(crate) fn next_offset(headers: &mut HeaderMap, offset: Offset) {
-    if let Ok(value) = HeaderValue::from_bytes(&offset.digits()) {
-        headers.insert(h::STREAM_NEXT_OFFSET, value);
-    }
+    insert_bytes(headers, h::STREAM_NEXT_OFFSET, &offset.digits());
 }
 
 /// Sets the headers with the offset and the digest of the visible snapshot.
@@ -57,7 +83,7 @@ pub(crate) fn snapshot(headers: &mut HeaderMap, visible: &Snapshot) {
 }
 
 pub(crate) fn snapshot_offset(headers: &mut HeaderMap, visible: &Snapshot) {
-    insert(headers, h::STREAM_SNAPSHOT_OFFSET, visible.offset);
+    insert_bytes(headers, h::STREAM_SNAPSHOT_OFFSET, &visible.offset.digits());
     if visible.is_placeholder() {
         headers.insert(h::STREAM_SNAPSHOT_PLACEHOLDER, TRUE);
     }
@@ -93,7 +119,7 @@ pub(crate) fn common(headers: &mut HeaderMap) {
 pub(crate) fn add_vary(headers: &mut HeaderMap, name: &str) {
     let vary = headers.get(header::VARY).and_then(|value| value.to_str().ok());
     let vary = vary.map(|vary| format!("{vary}, {name}"));
-    insert(headers, header::VARY, vary.as_deref().unwrap_or(name));
+    insert_text(headers, header::VARY, vary.as_deref().unwrap_or(name));
 }
 
 /// Keeps a response to one credential out of shared caches. A browser that has stored it must

@@ -7,9 +7,14 @@ use serde::Serialize;
 use super::body::Body;
 pub(crate) use super::failure::{Failure, Summary, is_limit};
 pub(crate) use super::headers::{
-    CLOSE, INVALID_TOKEN, NO_CACHE, NO_STORE, SANDBOX, TRUE, add_vary, allow, common, expose,
-    insert, insert_text, keep_private, next_offset, sandbox, snapshot,
+    CLOSE, INVALID_TOKEN, NO_CACHE, NO_STORE, SANDBOX, TRUE, add_vary, allow, common, content_type,
+    expose, incarnation, insert, insert_bytes, insert_number, insert_text, keep_private,
+    next_offset, sandbox, snapshot,
 };
+use super::spare_headers;
+
+/// About how many headers the response to a read has. Reserving them avoids repeated growth.
+const READ_HEADERS_EXPECTED: usize = 20;
 
 /// A response.
 pub(crate) type Reply = Response<Body>;
@@ -22,6 +27,16 @@ pub(crate) type HandlerResult = Result<Reply, Failure>;
 pub(crate) fn status(status: StatusCode) -> Reply {
     let mut reply = Response::new(Body::empty());
     *reply.status_mut() = status;
+    reply
+}
+
+/// A response to a read of a stream, with room for its many headers.
+#[inline]
+pub(crate) fn to_read(status: StatusCode, body: Body) -> Reply {
+    let mut reply = Response::new(body);
+    *reply.status_mut() = status;
+    *reply.headers_mut() = spare_headers::take();
+    reply.headers_mut().reserve(READ_HEADERS_EXPECTED);
     reply
 }
 

@@ -6,8 +6,6 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use headwater_storage::{FileRange, Reader};
-use http::Request;
-use http::request::Parts;
 
 use super::PIECE_BYTES_MAX;
 use super::blocking::next;
@@ -15,20 +13,6 @@ use super::format::Form;
 use crate::auth::CredentialWatch;
 use crate::common::limits::{ResponseMemory, Tenant};
 use crate::common::metrics::WorkerMetrics;
-
-/// Marks a request whose connection supports `sendfile`.
-#[derive(Debug, Clone, Copy)]
-struct AllowsSendfile;
-
-/// Marks a request: its connection is unencrypted, and can be reused after the response.
-pub(crate) fn allow_sendfile<B>(request: &mut Request<B>) {
-    request.extensions_mut().insert(AllowsSendfile);
-}
-
-/// Whether the connection of a request supports `sendfile`.
-pub(crate) fn allows_sendfile(head: &Parts) -> bool {
-    head.extensions.get::<AllowsSendfile>().is_some()
-}
 
 /// A page that is sent piece by piece, without hyper after the response headers.
 pub(crate) struct SendfileBody {

@@ -1,7 +1,7 @@
 //! Reuses the header map of an answered request for the next response of the same thread.
 //!
 //! hyper parses a request into the map of the connection's previous response. So the maps go round,
-//! and an append neither allocates one nor has to grow it to the size of its client's requests.
+//! and a response neither allocates one nor has to grow it to the size of its client's requests.
 
 use std::cell::Cell;
 

@@ -76,7 +76,7 @@ impl EngineHandle {
 
     /// Sets `Stream-Incarnation`.
     pub(crate) fn set_incarnation(&self, headers: &mut HeaderMap, stream: Incarnation) {
-        respond::insert(headers, h::STREAM_INCARNATION, self.incarnation(stream));
+        respond::incarnation(headers, self.incarnation(stream));
     }
 
     /// A JSON response about an incarnation.

@@ -5,7 +5,8 @@ use std::mem;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use futures_util::{StreamExt as _, stream};
+use futures_util::future::{Either, ready};
+use futures_util::{FutureExt as _, StreamExt as _, stream};
 use headwater_core::ids::{Boundary, Offset};
 use headwater_core::stream::read::StreamMetadata;
 use headwater_storage::{Chunk, Ends, Reader};
@@ -17,6 +18,7 @@ use crate::common::limits::{SMALL_BYTES, Tenant};
 use crate::common::metrics::WorkerMetrics;
 use crate::http::response::blocking::next;
 use crate::http::response::format::{Form, Page};
+use crate::http::response::page_copy::PageCopy;
 use crate::http::response::sendfile::SendfileBody;
 use crate::http::{Body, Budgets, Failure};
 
@@ -54,16 +56,17 @@ impl EngineHandle {
         Ok(Page { from, to: self.page_end(metadata, from.offset, bytes_max, messages_max).await? })
     }
 
-    pub(crate) async fn page_body(
-        &self,
-        budgets: &Budgets,
-        metadata: &StreamMetadata,
+    /// The body of a page. Most are short and in memory, so only the others get a boxed future.
+    pub(crate) fn page_body<'a>(
+        &'a self,
+        budgets: &'a Budgets,
+        metadata: &'a StreamMetadata,
         page: Page,
         options: BodyOptions,
-    ) -> Result<Body, Failure> {
+    ) -> impl Future<Output = Result<Body, Failure>> + Send + use<'a> {
         let BodyOptions { form, with_times, allows_sendfile } = options;
         let Via::Local(local) = &self.0 else {
-            return Box::pin(collected_body(self, budgets, metadata, page, form)).await;
+            return Either::Right(collected_body(self, budgets, metadata, page, form).boxed());
         };
         let mut reader = local.engine.log.range(metadata, page.from.offset, page.to.offset);
         if !form.needs_messages() {
@@ -71,8 +74,18 @@ impl EngineHandle {
         } else if with_times {
             reader = reader.with_times();
         }
-        let tenant = self.tenant(metadata.name.bucket_str());
-        body(budgets, tenant, local.telemetry.worker(), reader, page, form, allows_sendfile).await
+        let tenant = || self.tenant(metadata.name.bucket_str());
+        if page.to.offset.since(page.from.offset) > SMALL_BYTES {
+            let metrics = local.telemetry.worker();
+            let body = body(budgets, tenant(), metrics, reader, page, form, allows_sendfile);
+            return Either::Right(body.boxed());
+        }
+        let mut copy = PageCopy::new(form, page);
+        match copy.add_ready(&mut reader) {
+            Ok(()) if reader.is_at_end() => Either::Left(ready(Ok(copy.finish()))),
+            Ok(()) => Either::Right(copy.complete(tenant(), reader).boxed()),
+            Err(failure) => Either::Left(ready(Err(failure))),
+        }
     }
 
     /// The length of a page's body in a format that only its messages tell. It reads them once, and
@@ -167,7 +180,8 @@ pub(crate) struct Protected(Reader);
 /// The messages after a snapshot. A standby has no reader for them.
 pub(crate) struct OpenUpdates(Option<Reader>);
 
-/// The body of a page. `allows_sendfile` permits sending it directly from files.
+/// The body of a page that counts as response memory. `allows_sendfile` permits sending it directly
+/// from files.
 async fn body(
     budgets: &Budgets,
     tenant: Tenant,
@@ -178,9 +192,6 @@ async fn body(
     allows_sendfile: bool,
 ) -> Result<Body, Failure> {
     let len = page.to.offset.since(page.from.offset);
-    if len == 0 {
-        return Ok(Body::Full(form.empty()));
-    }
     if allows_sendfile
         && !form.needs_messages()
         && let Some(first) = reader.next_file_range()
