@@ -26,6 +26,11 @@ class Request:
     #: The body of the response has to contain this.
     expected: bytes = b""
 
+    def all_headers(self) -> dict[str, str]:
+        """All but `Host`."""
+        length = {} if self.body is None else {"Content-Length": str(len(self.body))}
+        return {**self.headers, **length}
+
 
 class Clients:
     """Some connections to one server."""
@@ -56,8 +61,10 @@ class Clients:
 
 
 def send(connection: HTTPConnection, request: Request, sequence: int = 0) -> None:
-    headers = {name: it.replace(SEQUENCE, str(sequence)) for name, it in request.headers.items()}
-    connection.request(request.method, request.path, request.body, headers)
+    connection.putrequest(request.method, request.path, skip_accept_encoding=True)
+    for name, value in request.all_headers().items():
+        connection.putheader(name, value.replace(SEQUENCE, str(sequence)))
+    connection.endheaders(request.body)
 
 
 def receive(connection: HTTPConnection, request: Request) -> HTTPMessage:

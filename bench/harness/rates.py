@@ -67,7 +67,6 @@ def _with_wrk(row: Ordinary, cycle: Cycle, seconds: float) -> tuple[int, float]:
 
 
 def _encoded(request: Request, address: str) -> bytes:
-    length = {} if request.body is None else {"Content-Length": str(len(request.body))}
-    headers = {"Host": address, **request.headers, **length}
+    headers = {"Host": address, **request.all_headers()}
     lines = [f"{request.method} {request.path} HTTP/1.1", *map(": ".join, headers.items())]
     return "\r\n".join([*lines, "", ""]).encode() + (request.body or b"")
