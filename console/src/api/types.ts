@@ -150,6 +150,8 @@ export interface components {
             attempt: number;
             /** @description The bucket of the pool, whose routes take the acks. */
             bucket_id: string;
+            /** @description Only with a due alarm: the stream is closed at the wake's tail. */
+            closed?: boolean;
             /** Format: int64 */
             generation: number;
             /** @description For the header Stream-Lease, and for ack and release. */
@@ -558,6 +560,8 @@ export interface components {
              * @description 1 plus the stalls since the stream has last made progress.
              */
             attempt: number;
+            /** @description Only with a due alarm: the stream is closed at the wake's tail. */
+            closed?: boolean;
             /** Format: int64 */
             generation: number;
             /** @description For the header Stream-Lease, and for ack and release. */
