@@ -1,5 +1,7 @@
 //! Random numbers from the operating system.
 
+use std::hash::{BuildHasher as _, RandomState};
+
 /// Random bytes.
 ///
 /// # Panics
@@ -14,6 +16,12 @@ pub fn bytes<const N: usize>() -> [u8; N] {
 /// 64 random bits.
 pub fn number() -> u64 {
     u64::from_le_bytes(bytes())
+}
+
+/// 64 bits that spread times or choices, without a system call. They must not serve as a secret.
+pub fn jitter() -> u64 {
+    // Each new state has another key.
+    RandomState::new().hash_one(0_u8)
 }
 
 /// 128 random bits.

@@ -234,14 +234,21 @@ impl<'a> Fields<'a> {
         self.is_plain
     }
 
+    /// Whether the request has a header of the protocol. Even one that has some lacks most, and a
+    /// search is faster than hashing their long names.
+    #[inline]
+    fn has_own(self, name: &HeaderName) -> bool {
+        !self.is_plain && self.map.keys().any(|key| key == name)
+    }
+
     /// Like [`Fields::one`], for a header of the protocol.
     fn own(self, name: &HeaderName) -> Result<Option<&'a str>, Invalid> {
-        if self.is_plain { Ok(None) } else { self.one(name) }
+        if self.has_own(name) { self.one(name) } else { Ok(None) }
     }
 
     /// Like [`Fields::one_opaque`], for a header of the protocol.
     fn own_opaque(self, name: &HeaderName) -> Result<Option<&'a [u8]>, Invalid> {
-        if self.is_plain { Ok(None) } else { self.one_opaque(name) }
+        if self.has_own(name) { self.one_opaque(name) } else { Ok(None) }
     }
 
     /// The value of a header that must not be repeated and must be printable ASCII.

@@ -274,6 +274,6 @@ fn nothing(
 
 fn add_cursor(reply: &mut Reply, engine: &EngineHandle, query: &ReadQuery) {
     let now = engine.wall_time().0;
-    let cursor = cursor::next(query.cursor.as_deref(), now, random::number());
+    let cursor = cursor::next(query.cursor.as_deref(), now, random::jitter());
     respond::insert_number(reply.headers_mut(), h::STREAM_CURSOR, cursor);
 }

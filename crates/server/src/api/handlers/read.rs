@@ -54,7 +54,7 @@ pub(crate) async fn read(
         let attempt = Attempt::new(&metadata, &query, &start);
         let answer = match (exact_start(engine, &metadata, &query, start).await, query.live) {
             (Err(failure), _) => Err(failure),
-            // Boxed, since each waiting long-poll would have memory for it.
+            // The other reads are boxed, since each waiting long-poll would have memory for them.
             (Ok(start), None) => {
                 Box::pin(catch_up(engine, app, head, &metadata, &start, &query)).await
             }
@@ -62,7 +62,7 @@ pub(crate) async fn read(
                 long_poll::read(engine, app, head, metadata, start, query).await
             }
             (Ok(start), Some(Live::Sse)) => {
-                sse::read(engine, app, head, metadata, start, query, is_relative).await
+                Box::pin(sse::read(engine, app, head, metadata, start, query, is_relative)).await
             }
         };
         let may_be_trimmed = matches!(answer, Err(Failure::Problem(..) | Failure::Broken(_)));

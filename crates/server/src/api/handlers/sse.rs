@@ -120,7 +120,7 @@ pub(crate) async fn read(
         text,
         seen: None,
         client_cursor: query.cursor,
-        jitter: random::number(),
+        jitter: random::jitter(),
         last_offset_sent: None,
         until: deadline(&app.config),
         draining: app.shutdown.live_reads_end(),
@@ -163,7 +163,7 @@ pub(crate) fn deadline(config: &Config) -> Instant {
     let longest = config.sse_max_duration;
     // Up to 10 % shorter, so that readers that connected together do not reconnect together.
     let tenth_ms = u64::try_from(longest.as_millis() / 10).unwrap_or(u64::MAX);
-    let less = Duration::from_millis(random::number() % tenth_ms.max(1));
+    let less = Duration::from_millis(random::jitter() % tenth_ms.max(1));
     Instant::now() + longest.saturating_sub(less)
 }
 

@@ -139,9 +139,9 @@ impl Encoders {
 
     /// Like [`Self::vary`], for a body of several content types.
     pub(crate) fn vary_by(&self, headers: &mut HeaderMap, compressible: bool) {
-        let coded = self.is_on && compressible;
-        let value = if coded { "accept, accept-encoding" } else { "accept" };
-        headers.insert(header::VARY, HeaderValue::from_static(value));
+        const PLAIN: HeaderValue = HeaderValue::from_static("accept");
+        const CODED: HeaderValue = HeaderValue::from_static("accept, accept-encoding");
+        headers.insert(header::VARY, if self.is_on && compressible { CODED } else { PLAIN });
     }
 }
 

@@ -118,24 +118,27 @@ pub(crate) fn common(headers: &mut HeaderMap) {
 /// Adds the name of a request header to `Vary`.
 pub(crate) fn add_vary(headers: &mut HeaderMap, name: &str) {
     let vary = headers.get(header::VARY).and_then(|value| value.to_str().ok());
-    let vary = vary.map(|vary| format!("{vary}, {name}"));
+    let vary = vary.map(|vary| [vary, ", ", name].concat());
     insert_text(headers, header::VARY, vary.as_deref().unwrap_or(name));
 }
 
 /// Keeps a response to one credential out of shared caches. A browser that has stored it must
 /// revalidate it, with its current credential (`protocol.md` §2.7).
 pub(crate) fn keep_private(headers: &mut HeaderMap) {
-    let kept = headers.get(header::CACHE_CONTROL).and_then(|value| value.to_str().ok());
-    let value = match kept {
-        Some(kept) if kept.contains("no-store") || kept.contains("private") => return,
+    let is_private = |kept: &HeaderValue| {
+        let mut directives = kept.as_bytes().split(|byte| *byte == b',');
+        directives.any(|directive| matches!(directive.trim_ascii(), b"no-store" | b"private"))
+    };
+    let value = match headers.get(header::CACHE_CONTROL) {
+        Some(kept) if is_private(kept) => return,
         // A response to a write, which is never stored.
-        None => "private",
+        None => const { HeaderValue::from_static("private") },
         Some(_) => {
             add_vary(headers, "authorization");
-            "private, no-cache"
+            const { HeaderValue::from_static("private, no-cache") }
         }
     };
-    headers.insert(header::CACHE_CONTROL, HeaderValue::from_static(value));
+    headers.insert(header::CACHE_CONTROL, value);
 }
 
 /// Sets `Access-Control-Expose-Headers`. Responses that do not need it omit it, since it is longer

@@ -266,7 +266,7 @@ fn postpone_long_messages(entries: &mut [Entry<'_>], page_bytes: u64) {
     if entries.iter().map(Entry::excess).sum::<u64>() <= page_bytes {
         return;
     }
-    let first = usize::try_from(random::number() % entries.len() as u64).unwrap_or(0);
+    let first = usize::try_from(random::jitter() % entries.len() as u64).unwrap_or(0);
     let (before, from_first) = entries.split_at_mut(first);
     let mut excess = 0;
     for Entry { range, share, .. } in from_first.iter_mut().chain(before) {
