@@ -11,7 +11,7 @@ from .works import WORKS
 #: The title and the unit of each row, by its work.
 ROWS = {
     "append-64": ("Appends of 256 bytes over 64 connections, each synced to disk", "per second"),
-    "append-batch": ("The same in batches of 100", "per second"),
+    "append-batch": ("The same in batches of 100", "messages per second"),
     "document-proxied": ("Readers that open a real document of 600 kB, with gzip", "per second"),
     "fan-out": ("Delivery of 10 messages a second to 1,000 live readers, 99th percentile", "ms"),
 }

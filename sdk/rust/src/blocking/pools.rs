@@ -16,7 +16,8 @@ impl Pools {
         Self(self.0.with_cancellation(cancellation))
     }
 
-    /// Like [`Subscription::work`], for all buckets: see [`AsyncPools::work`](crate::AsyncPools::work).
+    /// Like [`Subscription::work`], for all buckets: see
+    /// [`AsyncPools::work`](crate::AsyncPools::work).
     pub fn work(
         &self,
         worker: &str,

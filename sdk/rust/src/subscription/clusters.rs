@@ -1,7 +1,7 @@
 //! Claims from the pools of one name in all buckets, in each cluster that splits have made.
 //!
-//! Among several clusters, a claim either takes slots or waits, so that a cluster without work holds
-//! none. The acks claim nothing, so that the buckets take turns.
+//! Among several clusters, a claim either takes slots or waits, so that a cluster without work
+//! holds none. The acks claim nothing, so that the buckets take turns.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
 use std::sync::{Arc, Weak};

@@ -1,6 +1,7 @@
 //! The worker of pools: claims for its free slots, and one stream in each other slot.
 //!
-//! With one pool, the last ack of a turn claims the next stream for its slot, so a busy worker needs no claims.
+//! With one pool, the last ack of a turn claims the next stream for its slot, so a busy worker
+//! needs no claims.
 
 use std::sync::Arc;
 use std::time::Duration;
