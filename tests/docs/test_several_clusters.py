@@ -223,10 +223,10 @@ class SeveralClusters(Terminal):
         late = [self.begin_append("/acme/orders") for _ in range(2)]
         acme.wait_for_progress()
         self.run_block(PAUSE)
+        self.run_block(COPY_POOL)
         # These appends reach the old cluster after the last copy, so none may be acknowledged.
         late[0].send(b"0")
         self.assertEqual(late[0].getresponse().status, 503)
-        self.run_block(COPY_POOL)
         self.run_block(SWITCH)
         (link,) = json.loads(ask("GET", pool).body)["streams"]
         self.assertEqual(link["acked_offset"], old_link["acked_offset"])

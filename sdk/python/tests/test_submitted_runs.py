@@ -328,9 +328,11 @@ async def test_deleting_a_thread_cancels_its_runs_and_removes_their_inputs(setup
 
 
 async def test_after_a_redaction_a_run_can_be_stopped_and_an_input_has_no_secret(setup):
-    run, waiting = await setup.runs.submit("a", "silent"), await setup.runs.submit("a", "secret")
+    run = await setup.runs.submit("a", "silent")
     async with setup.worker():
         await has_events(run)
+        # A worker could still have an earlier input from the page that began its turn.
+        waiting = await setup.runs.submit("a", "secret")
         for name, text in [(f"run-{run.id}", "silent"), ("hw-queue-a", "secret")]:
             offset = json.dumps(await setup.stored(name), separators=(",", ":")).index(text) - 1
             ranges = [{"offset": offset, "length": 6}]

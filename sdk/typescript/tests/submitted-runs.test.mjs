@@ -443,9 +443,11 @@ describe("submitted runs", { concurrency: true, timeout: 180_000 }, () => {
 
   test("after a redaction, a run can be stopped, and a waiting input has no secret", async (t) => {
     const { runs, work, bucket, stored } = await setUpBucket(t)
-    const [run, waiting] = [await runs.submit("a", "silent"), await runs.submit("a", "secret")]
+    const run = await runs.submit("a", "silent")
     const first = work(echo)
     await hasEvents(run, 1)
+    // A worker could still have an earlier input from the page that began its turn.
+    const waiting = await runs.submit("a", "secret")
     for (const [name, text] of [
       [`run-${run.id}`, "silent"],
       ["hw-queue-a", "secret"],
