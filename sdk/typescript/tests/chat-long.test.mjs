@@ -181,6 +181,9 @@ for (const [name, openPage] of Object.entries(PAGES)) {
         await say("last ")
         await stores("tool-pay:paid")
 
+        // The sync must have seen the last token, or the next change would come with it.
+        update((list) => list.with(0, message("q0", "user", "again")))
+        await stores("again,a0")
         update((list) => {
           list[0].parts[0].text = "in place"
           return [...list]
