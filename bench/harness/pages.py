@@ -29,8 +29,7 @@ LEADING = """# Benchmarks
 
 How fast is it? This page compares Headwater's throughput and latency with those of its rivals, on
 the main workloads. [More results]({details}) cover other workloads and servers.
-The last section sums up the [packages and commands](#packages-and-commands), and another page
-compares [event sourcing with PostgreSQL](sizing.md#event-sourcing).
+The last section sums up the [packages and commands](#packages-and-commands).
 
 The speed-up says how many times better Headwater's result is; below 1, the rival wins. The range
 shows the lowest and highest speed-up of all rounds, and the CPU speed-up compares the CPU time per
