@@ -67,7 +67,8 @@ Columns of streams: stream_id (path with --base), status, content_type, tail_off
 snapshot_offset, retained_offset, created_at_ms, last_write_at_ms, next_record, retention_rule,
 retention_waits_for, and with --json incarnation and fork_offset
 
-Columns of buckets: bucket_id, streams, created_at_ms, retention_rule
+Columns of buckets: bucket_id, streams, created_at_ms, retention_rule, and with --json
+failing_streams and oldest_pending_ms
 
 Examples:
   headwater ls

@@ -22,7 +22,9 @@ fn buckets_are_created_listed_shown_and_removed() {
     assert!(output.contains("hint: `headwater bucket show demo` shows it"), "{output}");
 
     assert_eq!(json(&server.run(&["bucket", "show", "demo", "--json"]).ok()), created);
-    assert_eq!(lines(&server.run(&["ls", "--json"]).ok()), [created]);
+    let mut listed = created;
+    (listed["failing_streams"], listed["oldest_pending_ms"]) = (Value::Null, Value::Null);
+    assert_eq!(lines(&server.run(&["ls", "--json"]).ok()), [listed]);
     assert_eq!(server.run(&["bucket", "ls", "--prefix", "x"]).ok(), "");
 
     server.run(&["create", "demo/x"]).ok();

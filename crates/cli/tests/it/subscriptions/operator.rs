@@ -61,6 +61,7 @@ fn hints_lead_from_the_listing_to_the_message_that_blocks_a_stream() {
         fail(&pool, "Error: \u{1b}[2Jno such\ncustomer");
     }
 
+    assert_eq!(server.json(&["bucket", "ls"])["failing_streams"], 1);
     let listed = server.run(&["subscription", "ls", "demo"]);
     assert!(listed.stderr.contains("`headwater subscription show demo/jobs`"), "{listed:?}");
     let cause = "jobs-1 has failed 2 times at record 1, last on the worker mailer-7; 2 messages";
