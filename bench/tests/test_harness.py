@@ -238,7 +238,8 @@ class ReadmeTest(unittest.TestCase):
 
     def test_it_gets_the_figures_and_the_name_of_the_measured_build(self):
         after = self.written({"headwater": 7777, "headwater-pgo": 8888})
-        self.assertEqual((after.count("| 7,777 per second |"), after.count("| 7,777 ms |")), (3, 1))
+        units = ["per second", "messages per second", "ms"]
+        self.assertEqual([after.count(f"| 7,777 {unit} |") for unit in units], [2, 1, 1])
         self.assertNotIn("8,888", after)
         self.assertIn("are from a plain release build of version 1.2.3.", after)
         self.assertNotIn("Against", after)
