@@ -65,7 +65,7 @@ class Readme(Terminal):
 
     def test_its_figures_are_those_of_the_benchmarks(self):
         page = "".join(path.read_text() for path in ROOT.glob("docs/**/benchmarks.md"))
-        figures = re.findall(r"^\|.*\| ([\d,.]+) (?:per second|ms) \|$", README, re.M)
+        figures = re.findall(r"^\|.*\| ([\d,.]+) (?:(?:messages )?per second|ms) \|$", README, re.M)
         self.assertEqual(len(figures), 4)
         for figure in figures:
             self.assertIn(f"| {figure} |", page, "the README has figures of an older run")
