@@ -136,7 +136,11 @@ test("each question gets one complete answer, in order", { timeout }, async (t) 
   for (const question of hit.freeze) {
     const messages = await stored(question)
     const last = messages.slice(messages.findLastIndex(({ type }) => type === "resumed"))
-    assert.ok(!JSON.stringify(last).includes(`[${frozen.child.pid}]`), question)
+    // Snapshots also have the earlier answers, which that worker may have written before it froze.
+    const streamed = last.filter(({ event }) => !event?.type.endsWith("_SNAPSHOT"))
+    const { event } = last.findLast(({ event }) => event?.type === "MESSAGES_SNAPSHOT")
+    const own = [streamed, event.messages.at(-1)]
+    assert.ok(!JSON.stringify(own).includes(`[${frozen.child.pid}]`), question)
   }
   t.diagnostic(`${runIds.size} answers in ${steps().length} steps`)
 
