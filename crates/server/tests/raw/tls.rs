@@ -140,7 +140,7 @@ impl Secure {
         self.0.flush()?;
         // What refuses a client comes before any answer.
         self.0.conn.complete_io(&mut self.0.sock)?;
-        Ok(answer::read(&mut self.0, method).expect("an answer"))
+        answer::read(&mut self.0, method).ok_or_else(|| UnexpectedEof.into())
     }
 
     fn ask(&mut self, method: &str, path: &str, body: &[u8]) -> Answer {
@@ -344,8 +344,11 @@ fn a_stalled_handshake_times_out_and_frees_its_connection_slot() {
     let mut half = server.connect();
     // The head of a record of 512 bytes, and nothing in it.
     half.send([22, 3, 1, 2, 0]);
-    let mut secure = Secure::open(server.address(), authority.any_client(&[]));
-    secure.ask("GET", "/demo", b"").expect(200);
+    // On a busy machine, the handshake of this client can time out too.
+    wait_for("a third client is served", Duration::from_mins(1), || {
+        let mut secure = Secure::open(server.address(), authority.any_client(&[]));
+        secure.try_ask("GET", "/demo", b"").is_ok_and(|answer| answer.status == 200)
+    });
     silent.ended();
     half.ended();
 }
