@@ -22,6 +22,7 @@ pub(crate) use equal::has_members;
 pub use headwater_raw_json::RawJson;
 pub(crate) use merge::merge;
 use scan::Scan;
+pub use scan::plain_len;
 
 pub mod bounded;
 mod equal;

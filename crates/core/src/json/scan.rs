@@ -256,10 +256,12 @@ fn line_of(text: &[u8], at: usize) -> usize {
 /// The number of bytes at the start of `text` that need no special treatment in a string: no
 /// quotes, backslashes or control characters. It checks eight bytes at a time, because most of a
 /// JSON text is strings.
-pub(super) fn plain_len(text: &[u8]) -> usize {
+#[inline]
+pub fn plain_len(text: &[u8]) -> usize {
     const ONES: u64 = u64::from_le_bytes([0x01; 8]);
     const HIGHS: u64 = u64::from_le_bytes([0x80; 8]);
     /// Marks zero bytes by their high bit. The lowest mark is exact, higher ones may be wrong.
+    #[inline]
     const fn zero_bytes(word: u64) -> u64 {
         word.wrapping_sub(ONES) & !word & HIGHS
     }

@@ -4,6 +4,8 @@
 //! all messages, and also the strings of the JSON in their lines (`lines`). `joins` collects the
 //! joined bytes. `joined` searches them as they are, and again after each level of `escapes`.
 
+#![expect(clippy::inline_always, reason = "for a short string, a call costs as much as the work")]
+
 mod binary;
 mod escapes;
 mod firsts;
@@ -15,8 +17,6 @@ mod matches;
 mod pattern;
 #[cfg(test)]
 mod tests;
-
-use std::ops::Range;
 
 use headwater_core::content::Mode;
 
@@ -65,7 +65,9 @@ impl<'a> Search<'a> {
     pub(super) fn add(&mut self, offset: u64, message: &[u8]) {
         if self.mode == Mode::Json {
             self.strings.add(&Line::in_message(offset, message));
-            self.strings.find_outside(offset, message);
+            if self.strings.pattern.can_be_outside_of_strings() {
+                self.strings.find_outside(offset, message);
+            }
             return;
         }
         if self.mode == Mode::Binary {
@@ -88,7 +90,7 @@ impl Strings<'_> {
     /// Adds a line of a stream that is not JSON, such as NDJSON or server-sent events.
     fn add_line(&mut self, line: &Line<'_>) {
         if let Some(data) = line.plain_event_data() {
-            line.each_piece(data, |offset, piece| self.joins.add(Key::EventData, offset, piece));
+            line.add_to(&mut self.joins, Key::EventData, data);
         }
         if memchr::memchr(b'"', line.bytes()).is_some() {
             self.add(line);
@@ -97,23 +99,25 @@ impl Strings<'_> {
 
     fn add(&mut self, json: &Line<'_>) {
         let Self { pattern, walker, joins, is_single_text } = self;
-        let add = |joins: &mut Joins<'_>, key, content: &Range<usize>| {
-            json.each_piece(content.clone(), |offset, piece| joins.add(key, offset, piece));
-        };
-        walker.each_string(json.bytes(), |content, role| match role {
-            Role::Name if content.len() < pattern.shortest_match() => {}
-            Role::Name => {
-                add(joins, Key::Names, content);
-                joins.end_name();
-            }
-            Role::Value(path) => {
-                add(joins, Key::Path(path.without_indexes), content);
-                if path.exact != path.without_indexes && !*is_single_text {
-                    add(joins, Key::Path(path.exact), content);
+        let shortest_match = pattern.shortest_match();
+        walker.each_string(
+            json.bytes(),
+            #[inline(always)]
+            |content, role| match role {
+                Role::Name if content.len() < shortest_match => {}
+                Role::Name => {
+                    json.add_to(joins, Key::Names, content.clone());
+                    joins.end_name();
                 }
-            }
-            Role::BesideId(hash) => add(joins, Key::Id(hash), content),
-        });
+                Role::Value(path) => {
+                    json.add_to(joins, Key::Path(path.without_indexes), content.clone());
+                    if path.exact != path.without_indexes && !*is_single_text {
+                        json.add_to(joins, Key::Path(path.exact), content.clone());
+                    }
+                }
+                Role::BesideId(hash) => json.add_to(joins, Key::Id(hash), content.clone()),
+            },
+        );
     }
 
     /// A match in the undecoded message shows the text in a number, or around a quote.

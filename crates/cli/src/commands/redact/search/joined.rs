@@ -31,15 +31,16 @@ struct Levels<'a> {
 }
 
 impl Joined {
-    /// Appends the piece that is stored at `offset`.
-    pub(super) fn push(&mut self, offset: u64, bytes: &[u8]) {
+    /// Appends the piece that is stored at `offset`. Returns the memory that this adds.
+    pub(super) fn push(&mut self, offset: u64, bytes: &[u8]) -> usize {
         self.pieces.push(Piece { start: self.bytes.len(), offset });
-        self.extend(bytes);
+        size_of::<Piece>() + self.extend(bytes)
     }
 
-    /// Appends to the last piece.
-    pub(super) fn extend(&mut self, bytes: &[u8]) {
+    /// Appends to the last piece. Returns the memory that this adds.
+    pub(super) fn extend(&mut self, bytes: &[u8]) -> usize {
         self.bytes.extend_from_slice(bytes);
+        bytes.len()
     }
 
     pub(super) fn clear(&mut self) {

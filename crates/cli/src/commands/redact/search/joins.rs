@@ -71,10 +71,19 @@ impl<'a> Joins<'a> {
     }
 
     /// Appends the piece that is stored at `offset` to the join of `key`.
+    #[inline(always)]
     pub(super) fn add(&mut self, key: Key, offset: u64, piece: &[u8]) {
-        for (index, chunk) in piece.chunks(BATCH_BYTES).enumerate() {
-            self.add_chunk(key, offset + (index * BATCH_BYTES) as u64, chunk, index > 0);
+        match piece.len() {
+            0 => {}
+            1..=BATCH_BYTES => self.add_chunk(key, offset, piece, false),
+            _ => self.add_in_chunks(key, offset, piece),
         }
+    }
+
+    /// Appends the pieces of a string that spans messages.
+    #[cold]
+    pub(super) fn add_all<'p>(&mut self, key: Key, pieces: impl Iterator<Item = (u64, &'p [u8])>) {
+        pieces.for_each(|(offset, piece)| self.add(key, offset, piece));
     }
 
     /// Keeps the next piece of [`Key::Names`] from continuing the last one.
@@ -88,31 +97,24 @@ impl<'a> Joins<'a> {
         self.matches
     }
 
+    #[cold]
+    fn add_in_chunks(&mut self, key: Key, offset: u64, piece: &[u8]) {
+        for (index, chunk) in piece.chunks(BATCH_BYTES).enumerate() {
+            self.add_chunk(key, offset + (index * BATCH_BYTES) as u64, chunk, index > 0);
+        }
+    }
+
+    #[inline(always)]
     fn add_chunk(&mut self, key: Key, offset: u64, chunk: &[u8], continues_piece: bool) {
         let table = if key.is_id() { &mut self.by_id } else { &mut self.others };
-        let join = if let Some(join) = table.joins.find_mut(key.hash(), |join| join.key == key) {
-            join
-        } else {
-            let mut joined = Joined::default();
-            if let Key::Id(hash) = key {
-                // The first piece needs no search yet, since the join of its path has it too.
-                let Some((offset, first)) = self.firsts.get(hash) else {
-                    return self.firsts.insert(hash, offset, chunk);
-                };
-                joined.push(offset, first);
-            }
-            let join = Join { key, joined, is_unsearched: false, has_begun: false };
-            table.memory += join.memory();
-            self.batch_bytes += join.memory();
-            table.joins.insert_unique(key.hash(), join, |join| join.key.hash()).into_mut()
+        let Some(join) = table.joins.find_mut(key.hash(), |join| join.key == key) else {
+            return self.begin_join(key, offset, chunk);
         };
-        let before = join.memory();
-        if continues_piece && join.joined.ends_at(offset) {
-            join.joined.extend(chunk);
+        let added = if continues_piece && join.joined.ends_at(offset) {
+            join.joined.extend(chunk)
         } else {
-            join.joined.push(offset, chunk);
-        }
-        let added = join.memory() - before;
+            join.joined.push(offset, chunk)
+        };
         table.memory += added;
         self.batch_bytes += added;
         if !join.is_unsearched {
@@ -125,6 +127,25 @@ impl<'a> Joins<'a> {
         }
     }
 
+    #[inline(never)]
+    fn begin_join(&mut self, key: Key, offset: u64, chunk: &[u8]) {
+        let mut joined = Joined::default();
+        if let Key::Id(hash) = key {
+            // The first piece needs no search yet, since the join of its path has it too.
+            let Some((offset, first)) = self.firsts.get(hash) else {
+                return self.firsts.insert(hash, offset, chunk);
+            };
+            joined.push(offset, first);
+        }
+        let join = Join { key, joined, is_unsearched: false, has_begun: false };
+        let table = if key.is_id() { &mut self.by_id } else { &mut self.others };
+        table.memory += join.memory();
+        self.batch_bytes += join.memory();
+        table.joins.insert_unique(key.hash(), join, |join| join.key.hash());
+        self.add_chunk(key, offset, chunk, false);
+    }
+
+    #[inline(never)]
     fn search(&mut self) {
         for key in self.unsearched.drain(..) {
             let table = if key.is_id() { &mut self.by_id } else { &mut self.others };
@@ -139,6 +160,7 @@ impl<'a> Joins<'a> {
         self.batch_bytes = 0;
     }
 
+    #[inline(never)]
     fn limit_memory(&mut self) {
         while self.by_id.memory > IDS_BYTES_MAX {
             self.by_id.drop_lower_half(|join| (false, join.joined.last_offset()));

@@ -5,6 +5,7 @@
 
 use std::ops::Range;
 
+use headwater_core::json::plain_len;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use super::escapes::Decoded;
@@ -138,6 +139,7 @@ impl Walker {
         Container::Object(Object { path, member, first_member, first_id, first_nested, index })
     }
 
+    #[inline(always)]
     fn add_string(
         &mut self,
         container: &mut Container,
@@ -162,11 +164,13 @@ impl Walker {
         let decoded = if has_escapes { Decoded::of_json(stored) } else { None };
         let name = decoded.as_ref().map_or(stored, |decoded| &decoded.bytes);
         let (path, is_id) = (object.path.member(name), ID_NAMES.contains(&name));
-        let value = || xxh3_64_with_seed(value_after(json, content.end + 1), path.without_indexes);
-        if is_id {
-            self.ids.push(value());
-        } else if name == INDEX_NAME {
-            object.index = Some(value());
+        if is_id || name == INDEX_NAME {
+            let value = xxh3_64_with_seed(value_after(json, content.end + 1), path.without_indexes);
+            if is_id {
+                self.ids.push(value);
+            } else {
+                object.index = Some(value);
+            }
         }
         object.member = Some((path, is_id));
         Role::Name
@@ -200,6 +204,7 @@ impl Container {
 }
 
 impl Path {
+    #[inline(always)]
     fn member(self, name: &[u8]) -> Self {
         let exact = xxh3_64_with_seed(name, self.exact);
         if self.without_indexes == self.exact {
@@ -219,7 +224,15 @@ impl Path {
 }
 
 /// The content of the string that begins at `start`, and whether it has escapes.
+#[inline(always)]
 fn string_at(json: &[u8], start: usize) -> (Range<usize>, bool) {
+    let end = start + plain_len(&json[start..]);
+    if json.get(end) == Some(&b'"') { (start..end, false) } else { any_string_at(json, start) }
+}
+
+/// Like [`string_at`], also for a string with escapes or control characters, or without an end.
+#[inline(never)]
+fn any_string_at(json: &[u8], start: usize) -> (Range<usize>, bool) {
     let (mut end, mut has_escapes) = (start, false);
     loop {
         end += memchr::memchr2(b'"', b'\\', &json[end..]).unwrap_or(json.len() - end);

@@ -5,6 +5,7 @@ use std::ops::Range;
 use serde::de::IgnoredAny;
 
 use super::joined::Joined;
+use super::joins::{Joins, Key};
 
 /// The most memory for a line that spans messages.
 const LINE_BYTES_MAX: usize = 32 << 20;
@@ -73,13 +74,14 @@ impl<'a> Line<'a> {
         }
     }
 
-    /// Calls `each` with the offset and the bytes of what each message has of `range`.
-    pub(super) fn each_piece(&self, range: Range<usize>, mut each: impl FnMut(u64, &[u8])) {
+    /// Appends its bytes in `range` to the join of `key`.
+    #[inline(always)]
+    pub(super) fn add_to(&self, joins: &mut Joins<'_>, key: Key, range: Range<usize>) {
         match self {
-            Self::InMessage { offset, bytes } => each(offset + range.start as u64, &bytes[range]),
-            Self::AcrossMessages(joined) => {
-                joined.pieces(range).for_each(|(offset, bytes)| each(offset, bytes));
+            Self::InMessage { offset, bytes } => {
+                joins.add(key, offset + range.start as u64, &bytes[range]);
             }
+            Self::AcrossMessages(joined) => joins.add_all(key, joined.pieces(range)),
         }
     }
 

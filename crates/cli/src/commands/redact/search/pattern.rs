@@ -16,6 +16,8 @@ const SAMPLE_BYTES: usize = size_of::<u64>();
 const SAMPLE_STEP: usize = PART_BYTES_MIN - SAMPLE_BYTES + 1;
 /// An odd number with irregular bits. The upper bits of a product with it are a hash.
 const HASH_FACTOR: u64 = 0x9e37_79b9_7f4a_7c15;
+/// What JSON can have between its strings.
+const OUTSIDE_OF_STRINGS: &str = "{}[]:, \t\r\n0123456789+-.eE true false null";
 
 /// The numbers of the windows that a search has found.
 pub(super) type Windows = BTreeSet<usize>;
@@ -26,6 +28,7 @@ pub(crate) struct Pattern {
     windows: HashMap<Vec<u8>, usize>,
     /// Has one bit set for each sample that the text contains. Its length is a power of two.
     samples: Vec<u64>,
+    can_be_outside_of_strings: bool,
 }
 
 impl Pattern {
@@ -37,6 +40,8 @@ impl Pattern {
             spellings: spellings.iter().map(|it| Finder::new(it).into_owned()).collect(),
             windows: HashMap::new(),
             samples: vec![0; (4 * text.len()).next_power_of_two()],
+            can_be_outside_of_strings: text.contains('"')
+                || text.chars().all(|character| OUTSIDE_OF_STRINGS.contains(character)),
         };
         for spelling in spellings.iter().map(String::as_bytes) {
             // One repeated byte tells nothing: it is an indentation, or what a redaction has left.
@@ -55,6 +60,11 @@ impl Pattern {
 
     pub(super) fn spellings(&self) -> &[Finder<'static>] {
         &self.spellings
+    }
+
+    /// Whether valid JSON can have the text elsewhere than inside one string.
+    pub(super) fn can_be_outside_of_strings(&self) -> bool {
+        self.can_be_outside_of_strings
     }
 
     pub(crate) fn contains(&self, byte: u8) -> bool {

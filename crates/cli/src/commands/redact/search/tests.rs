@@ -250,6 +250,8 @@ fn a_match_outside_of_one_string_has_an_offset_and_no_range() {
         ("4111", r#"{"a":"b","card":94111}"#, Some(19)),
         ("4111", r#"[4111,"b"]"#, Some(3)),
         (r#""a":"b""#, r#"{"a":"b"}"#, Some(3)),
+        ("-1.5e+7, true", r#"{"a":[-1.5e+7, true]}"#, Some(8)),
+        ("null,false]}", r#"{"a":[null,false]}"#, Some(8)),
         // These are parts of escapes, and not of the decoded strings.
         ("4111", r#""\u4111""#, None),
         ("nab", r#""\nab""#, None),
