@@ -66,7 +66,7 @@ pub(crate) fn content_type(headers: &mut HeaderMap, text: &str) {
 
 /// Sets `Stream-Incarnation`.
 pub(crate) fn incarnation(headers: &mut HeaderMap, incarnation: IncarnationText) {
-    let mut text = Vec::with_capacity(SHORT_VALUE_BYTES);
+    let mut text = SmallVec::<[u8; SHORT_VALUE_BYTES]>::new();
     incarnation.write(|part| text.extend_from_slice(part));
     insert_bytes(headers, h::STREAM_INCARNATION, &text);
 }
