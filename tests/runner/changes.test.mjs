@@ -4,7 +4,7 @@ import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from "node:fs"
 import { tmpdir } from "node:os"
 import { dirname, join } from "node:path"
 import { test } from "node:test"
-import { affectedTests, ownTests, testsBeyondDefault } from "../unit/affected.mjs"
+import { affectedTests, ownTests, testsBeyondDefault, testsInDefault } from "../unit/affected.mjs"
 import { affectedSteps, changedFiles, readSources } from "./changes.mjs"
 import { INPUTS } from "./inputs.mjs"
 import { readersOf, verbsOf } from "./readers.mjs"
@@ -171,6 +171,9 @@ test("./test all runs each Rust test once, either in the group default or in the
   const filters = testsBeyondDefault([...inDefault, "other"].map((name) => ({ name })))
   const whole = [...filters].filter(([, it]) => it?.includes("")).map(([name]) => name)
   assert.deepEqual([whole, filters.size], [["other"], inDefault.length + 1])
+  for (const [name, args] of testsInDefault()) {
+    for (const arg of args) assert.ok(filters.get(name).includes(arg.replace("--skip=", "")), arg)
+  }
   // The group `default` lacks this feature, and `unit` finds its tests by the name of their module.
   for (const [file, text] of SOURCES) {
     if (file.endsWith(".rs")) assert.doesNotMatch(text, /feature = "otel"(?!.*\n.*mod otel;)/, file)

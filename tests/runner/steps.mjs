@@ -173,7 +173,7 @@ const GROUPS = {
     default_rust: {
       purpose: "those tests pass, among them crashes by kill -9",
       seconds: 715,
-      run: `node tests/unit/run.mjs ${MAIN_CRATES}`,
+      run: `node tests/unit/run.mjs ${MAIN_CRATES} --default`,
       needs: ["default_compile"],
       reads: ["target"],
     },

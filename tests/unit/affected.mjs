@@ -5,11 +5,47 @@ import { basename } from "node:path"
 /** The crate of the tests that run the binary `headwater` without depending on its crate. */
 const USES_BINARY = "headwater-client"
 /**
- * The crates whose tests `./test` runs, with filters for those that its build cannot check. It has
- * no traces, and clap checks the flags only with debug assertions.
+ * The crates whose tests `./test` runs, with filters for those that it leaves to the step `unit`.
+ * They fill memory or go through whole tables, and would take a third of its time.
  */
-const BEYOND_DEFAULT = new Map([
-  ["headwater-core", undefined],
+const LONG = new Map([
+  ["headwater-core", ["script::", "properties::"]],
+  [
+    "headwater-server",
+    [
+      "many_keys::",
+      "idle_producers::",
+      "listing_order::",
+      "permissions::",
+      "commits::slow_disk::",
+      "subscriptions::capacity::",
+      "forks::a_fork_deeper_than_the_limit",
+      "http2::memory_stays_bounded",
+      "limits::a_stream_of_a_small_server",
+      "limits::with_full_memory",
+      "listing::a_page_is_full",
+      "tenants::expired_keys",
+    ],
+  ],
+  [
+    "headwater",
+    [
+      "bench::",
+      "config::tests::",
+      "golden::",
+      "many_files::",
+      "import::completeness::",
+      "redact::hidden::",
+      "going_live::whatever_would_take_effect",
+      "offline::a_backup_under_writes",
+    ],
+  ],
+])
+/**
+ * What the build of `./test` cannot check. It has no traces, and clap checks the flags only with
+ * debug assertions.
+ */
+const REPEATED = new Map([
   ["headwater-server", ["otel::"]],
   ["headwater", ["otel::", "help::"]],
 ])
@@ -69,7 +105,13 @@ export function ownTests(crates, paths) {
   return filters
 }
 
+/** The arguments of the test binaries in `./test`. */
+export function testsInDefault() {
+  return new Map([...LONG].map(([name, long]) => [name, long.map((it) => `--skip=${it}`)]))
+}
+
 /** The filters for all tests that `./test` leaves out. */
 export function testsBeyondDefault(crates) {
-  return new Map([...crates.map(({ name }) => [name, [""]]), ...BEYOND_DEFAULT])
+  const filters = (name) => [...(LONG.get(name) ?? [""]), ...(REPEATED.get(name) ?? [])]
+  return new Map(crates.map(({ name }) => [name, filters(name)]))
 }

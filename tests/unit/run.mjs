@@ -1,24 +1,29 @@
-// usage: node tests/unit/run.mjs [FLAGS OF CARGO TEST] [--own | --beyond-default] [-- CHANGE...]
+// usage: node tests/unit/run.mjs [FLAGS OF CARGO TEST] [SELECTION] [-- CHANGE...]
 //
 // Runs the test binaries of `cargo test`, but several at a time. Many tests wait, so that one
 // binary alone leaves the cores idle for half of its time. With changes, it runs only the tests
-// that these affect. With `--own`, it builds and runs only those of the changed crates.
-// With `--beyond-default`, it leaves out the tests of the group `default`.
+// that these affect. With the selection `--own`, it builds and runs only those of the changed
+// crates. `--default` selects the tests of `./test`, and `--beyond-default` all others.
 
 import { execFileSync, spawn } from "node:child_process"
 import { once } from "node:events"
 import { statSync } from "node:fs"
 import { availableParallelism } from "node:os"
 import { basename, dirname, relative } from "node:path"
-import { affectedTests, ownTests, testsBeyondDefault } from "./affected.mjs"
+import { affectedTests, ownTests, testsBeyondDefault, testsInDefault } from "./affected.mjs"
 
 // In `./test all`, other steps run beside them.
 const BINARIES_AT_ONCE = process.argv.includes("--release") ? 2 : 3
 const THREADS_MIN = 4
 
-const isOwn = process.argv.includes("--own")
-const isBeyondDefault = process.argv.includes("--beyond-default")
-const words = process.argv.slice(2).filter((word) => !["--own", "--beyond-default"].includes(word))
+const SELECTIONS = {
+  "--own": ownJobs,
+  "--default": (crates) => filtered(build(flags), crates, testsInDefault()),
+  "--beyond-default": (crates) => filtered(build(flags), crates, testsBeyondDefault(crates)),
+}
+
+const selection = process.argv.find((word) => Object.hasOwn(SELECTIONS, word))
+const words = process.argv.slice(2).filter((word) => word !== selection)
 const flags = words.includes("--") ? words.slice(0, words.indexOf("--")) : words
 const changes = words.slice(flags.length + 1)
 const env = {
@@ -66,11 +71,13 @@ function filtered(jobs, crates, filters) {
 }
 
 function affectedJobs(crates) {
-  const filters = isBeyondDefault ? testsBeyondDefault(crates) : affectedTests(crates, changes)
-  return filtered(build(flags), crates, filters)
+  return changes.length > 0
+    ? filtered(build(flags), crates, affectedTests(crates, changes))
+    : build(flags)
 }
 
 function ownJobs(crates) {
+  if (changes.length === 0) return build(flags)
   const filters = ownTests(crates, changes)
   // With the crate of the binary, all dependencies have the same features as in the workspace.
   const packages = ["headwater", ...filters.keys()].map((name) => `--package=${name}`)
@@ -93,8 +100,7 @@ async function run({ name, program, args, cwd }) {
   return code === 0 ? [] : [`FAILED ${name}`, ...(text.match(/^test .* FAILED$/gm) ?? [])]
 }
 
-const select = isOwn ? ownJobs : affectedJobs
-const jobs = changes.length > 0 || isBeyondDefault ? select(workspaceCrates()) : build(flags)
+const jobs = (SELECTIONS[selection] ?? affectedJobs)(workspaceCrates())
 if (jobs.length === 0) throw new Error("cargo has built no test binary")
 const failed = []
 const queue = jobs.values()
