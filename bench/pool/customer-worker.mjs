@@ -51,6 +51,23 @@ async function drain(job) {
   return (performance.now() - began) / 1000
 }
 
+/** The seconds for so many appends. @param {{ bucket: string, slots: number, requests: number }} job */
+async function fetchAll({ bucket, slots, requests }) {
+  await queueJob(bucket, 0)
+  const url = `${process.argv[2]}/${bucket}/inbox.0`
+  const append = { method: "POST", headers: { "content-type": "application/json" }, body: "0" }
+  const began = performance.now()
+  let left = requests
+  const sendInTurn = async () => {
+    while (left-- > 0) {
+      const { status } = await fetch(url, append)
+      if (status !== 204) throw new Error(`an append got ${status}`)
+    }
+  }
+  await Promise.all(Array.from({ length: slots }, sendInTurn))
+  return (performance.now() - began) / 1000
+}
+
 /** The worker runs until the process ends. @param {{ pool: string, slots: number }} job */
 async function idle(job) {
   start(job, () => process.exit(1))
@@ -106,7 +123,7 @@ async function wait(job) {
 }
 
 /** @type {Record<string, (job: any) => Promise<unknown>>} */
-const WORKS = { drain, idle, place, wait }
+const WORKS = { drain, fetchAll, idle, place, wait }
 for await (const line of createInterface(process.stdin)) {
   const job = JSON.parse(line)
   console.log(JSON.stringify(await WORKS[job.work]?.(job)))
