@@ -502,7 +502,8 @@ const GROUPS = {
       purpose: "a split keeps the state of its buckets on three stores, and clients lose nothing",
       seconds: 74,
       run: [
-        `tests/stores/run minio ${PARALLEL} tests/split`,
+        `tests/stores/run minio ${PARALLEL} "\${@:-tests/split}"`,
+        '[[ $# -eq 0 || "$*" = *test_state.py* ]] || exit 0',
         `tests/stores/run azurite ${PARALLEL} tests/split/test_state.py`,
         `tests/stores/run google ${PARALLEL} tests/split/test_state.py`,
       ],
@@ -516,6 +517,7 @@ const GROUPS = {
         "typescript_package",
         "python_package",
       ],
+      narrow: testsIn("tests/split/"),
       programs: [MINIO, "haproxy"],
       reads: ["sdk/typescript"],
     },
