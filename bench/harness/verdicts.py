@@ -51,7 +51,7 @@ RIVALS = (
             Topic("appends without TLS", PLAIN_APPENDS),
             Topic("appends with TLS", ("append-tls",)),
             Topic("creating streams", ("create",)),
-            Topic("loading a document", ("newcomer", "newcomer-proxied")),
+            Topic("loading a large document", ("newcomer", "newcomer-proxied")),
             Topic("small reads", _names(SMALL_READS)),
             Topic("long uncompressed reads", ("catch-up-1", "catch-up-8")),
             Topic("long reads with gzip", ("catch-up-1-proxied", "catch-up-8-proxied")),
