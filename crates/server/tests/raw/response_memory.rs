@@ -80,7 +80,9 @@ fn a_read_refused_for_response_memory_names_the_limit() {
     assert!(text.contains("OVERLOADED") && text.contains("max-answer-memory"), "{text}");
     // What is small needs none of it, and neither does what need not come here to be sent.
     assert_eq!(server.content("/demo/small"), "small");
-    server.ask("GET", "/demo/x", "", b"").expect(200);
+    // The system sends only what was written or verified in the last seconds.
+    server.ask("PUT", "/demo/recent", BINARY, &vec![7; 8 << 20]).expect(201);
+    server.ask("GET", "/demo/recent", "", b"").expect(200);
     drop(readers);
     wait_for("it comes back", Duration::from_secs(20), || taken() < 1.0);
     server.ask("GET", "/demo/x", "Connection: close\r\n", b"").expect(200);

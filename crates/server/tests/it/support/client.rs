@@ -9,7 +9,8 @@ use headwater_plain_http as http;
 use serde_json::Value;
 
 /// A test that waits for longer than this is broken.
-const TIMEOUT: Duration = Duration::from_secs(20);
+/// On a busy machine, an unoptimised server takes more than 20 s for a million messages.
+const TIMEOUT: Duration = Duration::from_mins(2);
 
 /// A request in the making.
 #[derive(Debug, Clone)]
