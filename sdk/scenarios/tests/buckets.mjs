@@ -100,6 +100,8 @@ export default {
     const worker = all.work({ concurrency: 8 })
     await until(() => worker.items.length >= 6)
     await all.add("c", 3)
+    // A pool also has no pending streams before it has noticed the appends.
+    await until(() => worker.items.length >= 9)
     for (const customer of "abc") {
       await until(async () => (await all.info(customer)).pending_streams === 0)
       const own = worker.items.filter(({ messages }) => messages[0][0] === customer)
@@ -115,6 +117,7 @@ export default {
     const worker = all.start({ concurrency: 3 })
     await all.areRunning(3)
     await all.add("small", 1)
+    await until(async () => (await all.info("small")).pending_streams === 1)
     assert.ok([await all.next(), await all.next()].includes("small/job-0"))
     assert.equal(all.running.length, 3)
     await all.stop(worker)

@@ -5,7 +5,6 @@ import { once } from "node:events"
 import { createServer, request } from "node:http"
 import { buffer } from "node:stream/consumers"
 import { setTimeout as sleep } from "node:timers/promises"
-import { until } from "../../../tests/support/server.mjs"
 
 /** A fault gets the response to the client, and `forward`, which returns the server's. */
 export const refuse =
@@ -95,8 +94,11 @@ export const distant =
     upstream.on("error", () => later(() => response.destroy()))
   }
 
-/** Holds a request until `condition` is true. */
-export const heldUntil = (condition) => (exchange) => until(condition).then(() => pass(exchange))
+/** Holds a request until `condition` is true, without a limit. The wait keeps no process alive. */
+export const heldUntil = (condition) => async (exchange) => {
+  while (!(await condition())) await sleep(20, undefined, { ref: false })
+  await pass(exchange)
+}
 
 /** For `inject` and `always`. */
 export const ANY_REQUEST = /./

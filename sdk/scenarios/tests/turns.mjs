@@ -66,13 +66,15 @@ export default {
   async "a wake that an ack brings after a stop is released"(context) {
     const jobs = await pendingJobs(context, 2, POOL)
     await context.direct("PATCH", jobs.url, { lease_ttl_ms: 600_000 })
+    // A stopped worker waits only 2 s for the ack, so the proxy holds it for just one read.
+    const [call, path] = [await context.connectedClient(), await context.stream()]
     const stopped = new Promise((resolve) => {
       context.proxy.inject(/\/ack/, async ({ response, forward }) => {
         const upstream = await forward()
         const body = await buffer(upstream)
         const cancelled = worker.cancel()
         // The driver has begun the stop when it has run a later request.
-        await context.connectedClient()
+        await call("read", { path })
         response.writeHead(upstream.statusCode, upstream.headers).end(body)
         resolve(cancelled)
       })

@@ -249,7 +249,7 @@ export default {
   },
 
   async "a stopped worker acknowledges nothing unprocessed"(context) {
-    const jobs = await pendingJobs(context, 6, { ...PULLED, lease_ms: 3000 })
+    const jobs = await pendingJobs(context, 6, PULLED)
     const worker = jobs.start("work", { concurrency: 3 })
     await jobs.areRunning(3)
     const processed = jobs.end()

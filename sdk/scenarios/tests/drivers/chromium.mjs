@@ -12,7 +12,7 @@ const site = createServer((_, response) => response.setHeader("content-type", "t
 await once(site.listen(0, "127.0.0.1"), "listening")
 const browser = await launch()
 const page = await browser.newPage({ ignoreHTTPSErrors: true })
-await page.goto(`http://127.0.0.1:${site.address().port}`)
+await page.goto(`http://127.0.0.1:${site.address().port}`, { timeout: 120_000 })
 await page.addScriptTag({ content: await bundle(OPERATIONS, "operations") })
 await page.exposeFunction("reply", print)
 
