@@ -12,6 +12,7 @@ use headwater_core::ids::StreamName;
 use headwater_server::auth::{RootKey, Rules, hash, sign};
 use serde_json::{Value, json};
 
+use crate::clock::{SECOND, START, manual_clock};
 use crate::support::{
     Headwater, Request, Sse, delete, eventually, get, head, offset, post, put, request,
 };
@@ -375,6 +376,9 @@ fn a_live_reader_ends_when_its_key_is_revoked() {
     let mut stays =
         Sse::open_with(server.connect(), &bearer(get("/demo/s?offset=-1&live=sse"), &other));
     assert_eq!(stays.pair().0, "hello");
+    eventually("the long-poll waits too", || {
+        server.send(bearer(get("/demo/s/info"), ROOT)).value()["live_readers"] == 3
+    });
     let id = created["key_id"].as_str().unwrap();
     server.send(bearer(delete(format!("/-/keys/{id}")), ROOT)).expect(204);
     assert_eq!(poll.answer("GET").status, 204);
@@ -385,13 +389,14 @@ fn a_live_reader_ends_when_its_key_is_revoked() {
 
 #[test]
 fn a_live_reader_ends_with_its_link() {
-    let server = Headwater::with(|config| {
+    // The link is valid whenever the request arrives. Its two seconds then pass in real time.
+    let server = Headwater::at_with(manual_clock(), |config| {
         config.auth = Some(rules());
         config.sse_max_duration = Duration::from_mins(1);
     });
     stream(&server, "/demo/s");
     let token = token(&server, &["demo:read"]);
-    let link = sign(&token, &name("demo/s"), in_an_hour() - 3600 + 2).unwrap();
+    let link = sign(&token, &name("demo/s"), START / SECOND + 2).unwrap();
     let mut sse = Sse::open(server.connect(), &format!("/demo/s?offset=-1&live=sse&token={link}"));
     assert_eq!(sse.pair().0, "hello");
     sse.ends();

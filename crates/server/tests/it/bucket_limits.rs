@@ -157,7 +157,7 @@ fn max_subscriptions_is_enforced_and_shown_in_the_listing() {
 
 #[test]
 fn max_live_readers_counts_each_kind_of_live_read() {
-    let server = Headwater::with(|config| config.sse_max_duration *= 100);
+    let server = Headwater::start();
     server.create("/demo/a", "text/plain", "x");
     server.send(set(&json!({ "max_live_readers": 1 }))).expect(200);
     let multi = |live| post(format!("/-/read/demo?live={live}")).json(r#"{"streams":{"a":"-1"}}"#);

@@ -1,9 +1,10 @@
 //! Lifetimes (`protocol.md` §14): a stream is never gone early, and what renews its window.
-//! Time itself is the subject here, so most of these tests wait.
 
-use std::time::{Duration, Instant, SystemTime};
+use std::time::{Duration, Instant, UNIX_EPOCH};
 
-use crate::clock::{SECOND, manual_clock};
+use crate::changes::live::{LONG_POLLS, no_timeouts};
+use crate::clock::{SECOND, START, manual_clock};
+use crate::metrics::reaches;
 use crate::support::{Headwater, eventually, get, head, offset, post, put};
 
 fn with_ttl(server: &Headwater, path: &str, seconds: u32) {
@@ -14,9 +15,9 @@ fn is_alive(server: &Headwater, path: &str) -> bool {
     server.send(head(path)).status == 200
 }
 
-/// The moment `ahead` from now, as `Stream-Expires-At` has it.
+/// The moment `ahead` of the start of a manual clock, as `Stream-Expires-At` has it.
 fn rfc3339(ahead: Duration) -> String {
-    humantime::format_rfc3339_millis(SystemTime::now() + ahead).to_string()
+    humantime::format_rfc3339_millis(UNIX_EPOCH + Duration::from_millis(START) + ahead).to_string()
 }
 
 #[test]
@@ -122,34 +123,43 @@ fn reads_and_writes_renew_a_ttl_but_metadata_and_refused_requests_do_not() {
 
 #[test]
 fn a_ttl_does_not_run_while_a_live_reader_is_connected() {
-    let server = Headwater::with(|config| {
-        config.sse_max_duration = Duration::from_secs(30);
-        config.long_poll_timeout = Duration::from_secs(2);
-    });
-    with_ttl(&server, "/demo/sse", 1);
-    with_ttl(&server, "/demo/poll", 1);
-    let sse = server.sse("/demo/sse?offset=now&live=sse");
-    // A refusal does not renew, and neither does this wait: the reader holds the window open.
-    let polled = server.send(get(format!("/demo/poll?offset={}&live=long-poll", offset(4))));
-    polled.expect(204);
+    let clock = manual_clock();
+    let server = Headwater::at_with(clock.clone(), no_timeouts);
+    let wait_for_readers = |path: &str, count: u64| {
+        let info = format!("{path}/info");
+        eventually(path, || server.send(get(&info)).expect(200).value()["live_readers"] == count);
+    };
+    with_ttl(&server, "/demo/sse", 10);
+    with_ttl(&server, "/demo/poll", 10);
+    let mut sse = server.sse("/demo/sse?offset=now&live=sse");
+    sse.control();
+    let mut polling = server.connect();
+    polling.send(&get(format!("/demo/poll?offset={}&live=long-poll", offset(4))));
+    wait_for_readers("/demo/sse", 1);
+    wait_for_readers("/demo/poll", 1);
+    clock.pass(60 * SECOND);
+    drop((sse, polling));
+    wait_for_readers("/demo/sse", 0);
+    wait_for_readers("/demo/poll", 0);
+    clock.pass(10 * SECOND - 1);
     assert!(is_alive(&server, "/demo/poll"), "the window begins anew when the reader leaves");
     assert!(is_alive(&server, "/demo/sse"));
-    let left = Instant::now();
-    drop(sse);
     eventually("both expire", || {
+        clock.pass(SECOND);
         !is_alive(&server, "/demo/sse") && !is_alive(&server, "/demo/poll")
     });
-    assert!(left.elapsed() >= Duration::from_secs(1), "not before a whole window has passed");
 }
 
 #[test]
 fn reads_and_writes_do_not_extend_expires_at() {
-    let server = Headwater::start();
+    let clock = manual_clock();
+    let server = Headwater::at(clock.clone());
     let at = rfc3339(Duration::from_millis(1500));
     server.send(put("/demo/s").header("Stream-Expires-At", &at).text("a")).expect(201);
     let reply = server.send(head("/demo/s")).expect(200);
     reply.has(&[("stream-expires-at", &at)]);
     eventually("it expires", || {
+        clock.pass(200);
         server.send(post("/demo/s").text("b"));
         server.send(get("/demo/s"));
         !is_alive(&server, "/demo/s")
@@ -158,16 +168,16 @@ fn reads_and_writes_do_not_extend_expires_at() {
 
 #[test]
 fn live_readers_end_when_their_stream_expires() {
-    let server = Headwater::with(|config| {
-        config.sse_max_duration = Duration::from_secs(30);
-        config.long_poll_timeout = Duration::from_secs(30);
-    });
+    let clock = manual_clock();
+    let server = Headwater::at_with(clock.clone(), no_timeouts);
     let at = rfc3339(Duration::from_secs(1));
     server.send(put("/demo/s").header("Stream-Expires-At", &at).text("a")).expect(201);
     let mut sse = server.sse("/demo/s?offset=now&live=sse");
     let mut polling = server.connect();
     polling.send(&get("/demo/s?offset=1&live=long-poll"));
     assert_eq!(sse.control()["upToDate"], true);
+    reaches(&server, LONG_POLLS, 1.0);
+    clock.pass(60 * SECOND);
     polling.answer("GET").problem(404, "STREAM_NOT_FOUND");
     sse.ends();
 }

@@ -180,11 +180,16 @@ fn a_close_without_data_sends_one_control_event() {
 
 #[test]
 fn idle_sse_repeats_its_control_event_as_a_keep_alive() {
-    let server = Headwater::with(|config| {
-        config.sse_keep_alive = Duration::from_millis(50);
-        config.sse_max_duration = Duration::from_secs(1);
-    });
+    let mut server = Headwater::with(|config| config.sse_keep_alive = Duration::from_millis(50));
     server.text_stream("/demo/s", &["ab"]);
+    let mut lasting = server.sse("/demo/s?offset=2&live=sse");
+    for _ in 0..3 {
+        let control = lasting.control();
+        assert_eq!(control["streamNextOffset"], offset(2));
+        assert_eq!(control["upToDate"], true);
+    }
+    drop(lasting);
+    server.restart_with(|config| config.sse_max_duration = Duration::from_secs(1));
     let begun = Instant::now();
     let mut sse = server.sse("/demo/s?offset=2&live=sse");
     let first = sse.control();
@@ -199,7 +204,7 @@ fn idle_sse_repeats_its_control_event_as_a_keep_alive() {
     // Less up to a tenth of its longest life at random.
     let lived = begun.elapsed();
     assert!(lived >= Duration::from_millis(900), "{lived:?}");
-    assert!((2..=20).contains(&count), "{count} in {lived:?}");
+    assert!(count <= 20, "{count} in {lived:?}");
 }
 
 #[test]

@@ -224,7 +224,7 @@ fn record_parameters_need_a_json_stream() {
 
 #[test]
 fn records_compose_with_long_poll() {
-    let server = Headwater::start();
+    let server = Headwater::with(|config| config.long_poll_timeout = Duration::from_mins(1));
     stream(&server);
     let answer = read(&server, "record=3&max_records=1&live=long-poll").expect(200);
     assert_eq!(answer.text(), "[13]");
@@ -235,7 +235,7 @@ fn records_compose_with_long_poll() {
     let answer = waiting.answer("GET").expect(200);
     assert_eq!(answer.text(), "[15]");
     answer.has(&[("stream-record-start", "5"), ("stream-record-next", "6")]);
-    let timeout = read(&server, "tail_records=0&live=long-poll").expect(204);
+    let timeout = read(&server, "tail_records=0&live=long-poll&timeout_ms=1").expect(204);
     timeout.has(&[("stream-next-offset", &offset(18))]);
 }
 

@@ -14,7 +14,7 @@ fn refused(config: Config) -> RunError {
 
 #[test]
 fn idle_connections_do_not_delay_shutdown() {
-    let drain_timeout = Duration::from_millis(1_500);
+    let drain_timeout = Duration::from_secs(30);
     let mut server = Headwater::with(|config| config.drain_timeout = drain_timeout);
     let mut idle: Vec<_> = (0..3).map(|_| server.connect()).collect();
     for connection in &mut idle {

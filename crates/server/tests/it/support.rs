@@ -82,7 +82,6 @@ impl Headwater {
             data_dir: directory(),
             bucket: Some(BUCKET.to_owned()),
             long_poll_timeout: LONG_POLL,
-            sse_max_duration: Duration::from_secs(2),
             producer_wait: Duration::from_millis(5),
             drain_timeout: Duration::from_millis(500),
             read_page_bytes: PAGE as u64,

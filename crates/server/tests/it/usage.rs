@@ -190,7 +190,7 @@ fn reads_are_logged_after_an_interval_and_an_idle_server_logs_nothing() {
 
 #[test]
 fn live_readers_are_counted_while_they_are_connected() {
-    let server = Headwater::with(|config| config.sse_max_duration *= 100);
+    let server = Headwater::start();
     server.create("/demo/a", "text/plain", "");
     let readers =
         ["/demo/a?offset=now&", "/-/changes/demo?"].map(|it| server.sse(&format!("{it}live=sse")));

@@ -437,10 +437,11 @@ fn a_client_that_never_reads_is_cut_over_tls_too() {
         .map(|target| {
             let mut reader = Secure::open(server.address(), authority.any_client(&[]));
             reader.0.write_all(&request("GET", target, "", b"")).unwrap();
+            // The first one may be cut before the second one has connected.
+            reader.until("HTTP/1.1 200");
             reader
         })
         .collect();
-    wait_for("both are connected", Duration::from_secs(10), || server.descriptors() >= before + 2);
     wait_for("both are cut", Duration::from_secs(15), || server.descriptors() <= before);
     drop(stuck);
 }

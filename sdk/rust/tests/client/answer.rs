@@ -161,7 +161,9 @@ async fn a_stop_during_the_start_does_not_end_the_answer_of_another_writer() -> 
     ));
     assert_eq!(write("demo/b").await?, EndReason::Stopped);
     assert!(!taken.head()?.closed);
-    assert_eq!(events(&empty), [START, end(EndReason::Stopped)]);
+    // A stop waits only briefly. After that, a task of this runtime stores the end.
+    let stored = tokio::task::spawn_blocking(move || events(&empty)).await.unwrap();
+    assert_eq!(stored, [START, end(EndReason::Stopped)]);
     Ok(())
 }
 

@@ -266,7 +266,8 @@ fn a_blocking_handler_is_cancelled_by_a_fenced_write_and_keeps_its_slot() -> Res
 
 #[tokio::test]
 async fn a_stop_keeps_the_leases_until_their_handlers_finish() -> Result<(), BoxError> {
-    const LEASE: Duration = Duration::from_secs(3);
+    // The second heartbeat has a third of it to succeed.
+    const LEASE: Duration = Duration::from_secs(9);
     let (server, log) = (Server::new(), Log::default());
     let jobs = pool(&server, LEASE, 5)?;
     // The first heartbeat never gets a response.
@@ -287,8 +288,8 @@ async fn a_stop_keeps_the_leases_until_their_handlers_finish() -> Result<(), Box
     timeout(GUARD, worker.work_with("test", options, handler, |_, error| panic!("{error}")))
         .await??;
     assert_eq!(status(&jobs), (0, 2));
-    // One request a second has all heartbeats, and each slot has one ack.
-    assert!(log.count("/ack") <= usize::try_from(began.elapsed().as_secs())? + 3);
+    // Every three seconds one request has all heartbeats, and each slot has one ack.
+    assert!(log.count("/ack") <= usize::try_from(began.elapsed().as_secs())? / 3 + 3);
     Ok(())
 }
 

@@ -53,7 +53,7 @@ impl Receiver {
 
 #[test]
 fn a_wake_is_processed_beyond_its_lease_and_only_once() -> Result<()> {
-    let receiver = Receiver::new(Duration::from_secs(2))?;
+    let receiver = Receiver::new(Duration::from_secs(5))?;
     let client = receiver.server.client();
     receiver.stream.append("1")?;
     let (body, signature) = receiver.receive();
@@ -62,7 +62,7 @@ fn a_wake_is_processed_beyond_its_lease_and_only_once() -> Result<()> {
     let mut process = || {
         let handler = |delivery: headwater_client::Delivery| {
             seen.extend(delivery.batch.messages);
-            thread::sleep(Duration::from_secs(3));
+            thread::sleep(Duration::from_secs(6));
             Ok(())
         };
         receiver.subscription.process(&wake, handler, |_, error| panic!("{error}"))

@@ -367,7 +367,7 @@ fn a_live_reader_ends_with_its_token() {
     let (server, [_, _, (id, signer)], _file) = with_keys();
     // 30 seconds may separate the clocks: it was over that long ago, but for a moment.
     let mut soon = claims("demo:read");
-    soon["exp"] = (now() - 28).into();
+    soon["exp"] = (now() - 26).into();
     let token = signer.sign(&json!({ "alg": "EdDSA", "kid": id }), &soon);
     let request = bearer(get("/demo/s?offset=-1&live=sse"), &token);
     let mut sse = Sse::open_with(server.connect(), &request);

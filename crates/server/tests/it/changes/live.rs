@@ -78,10 +78,15 @@ fn the_id_of_an_event_is_its_token_and_replaces_after() {
 
 #[test]
 fn an_idle_sse_response_has_empty_events_until_its_time_is_over() {
-    let server = Headwater::with(|config| config.sse_keep_alive = Duration::from_millis(200));
-    let mut sse = server.sse("/-/changes/demo?live=sse&after=now");
-    let events: Vec<_> = std::iter::from_fn(|| sse.next()).take(20).collect();
-    assert!((2..20).contains(&events.len()), "{events:?}");
+    let mut server = Headwater::with(|config| config.sse_keep_alive = Duration::from_millis(200));
+    let target = "/-/changes/demo?live=sse&after=now";
+    let mut lasting = server.sse(target);
+    let mut events = vec![lasting.next().unwrap(), lasting.next().unwrap()];
+    drop(lasting);
+    server.restart_with(|config| config.sse_max_duration = Duration::from_secs(2));
+    let mut sse = server.sse(target);
+    events.extend(std::iter::from_fn(|| sse.next()).take(20));
+    assert!(events.len() < 2 + 20, "{events:?}");
     assert!(events.iter().all(|event| event.data.ends_with(r#""streams":[]}"#)));
 }
 

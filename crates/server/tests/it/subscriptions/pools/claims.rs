@@ -42,6 +42,7 @@ fn a_claim_has_no_wakes_after_the_timeout_of_the_server_or_its_own() {
 #[test]
 fn a_drain_ends_the_claims_without_wakes() {
     let (mut server, _) = pending(&[]);
+    server.restart_with(|config| config.drain_timeout = std::time::Duration::from_secs(10));
     let connections: [_; 2] = waiting(&server, 1);
     server.restart();
     for mut connection in connections {
