@@ -1,11 +1,9 @@
 // The console names the message, the alarm or the bucket that is at fault, and no other.
 
 import assert from "node:assert/strict"
-import { spawn } from "node:child_process"
 import { once } from "node:events"
 import { createServer } from "node:http"
 import { test } from "node:test"
-import { fileURLToPath } from "node:url"
 import { Headwater } from "headwater-client"
 import { follow, inspect, panel, press, range, sees, setUp, shows, until } from "./support.mjs"
 
@@ -72,14 +70,14 @@ test("beside a busy worker, only the bad message is ever named as stuck", async 
 })
 
 test("the streams of a dead worker wait for another one, and are not stuck", async (t) => {
-  const { page, open, send, server } = await setUp(t)
+  const { page, open, send } = await setUp(t)
   await send("PUT", POOL, DEFINITION)
   await send("PUT", "/demo/mail-limited", [1])
   await finishNext(send, { retry_after_ms: 3_600_000 })
   await send("PATCH", POOL, { lease_ttl_ms: 1000 })
   for (const name of ["a", "b"]) await send("PUT", `/demo/mail-${name}`, [1])
-  const script = fileURLToPath(new URL("dying-worker.mjs", import.meta.url))
-  const workAndDie = () => once(spawn(process.execPath, [script, server.url]), "exit")
+  // A real worker could lose so short a lease before it dies, and would then claim a second one.
+  const workAndDie = () => send("POST", `${POOL}/claim`, { worker: "worker-8", limit: 10 })
   await workAndDie()
   await open(POOL)
   const waiting = "waiting for a worker"

@@ -109,6 +109,7 @@ test("repeated clicks create one key, and each secret stays in view", async (t) 
   await page.getByLabel("Where").fill("second")
   await press(page, "Create key")
   await sees(page.getByRole("table"), "second:read")
+  await secrets.nth(1).waitFor()
   assert.equal(await secrets.count(), 2)
   assert.equal((await send("GET", "/-/keys")).json().key_count, 12)
 

@@ -163,6 +163,8 @@ inBothModes(
     await press(page, "Append")
     const first = ["1", "2", "12345678901234567890123"]
     await shows(contents(page), ...first)
+    // The response to an append resumes a paused tail.
+    await sees(page, "Appended.")
 
     await press(page, "Pause")
     await send("POST", "/demo/a", [40, 5])

@@ -169,14 +169,14 @@ test("a skip warns of other failures, and changes nothing if the cursor has move
 
 test("alarms show their times, and one that keeps failing can be cleared", async (t) => {
   const { page, dialog, open, send, linkOf, seek, fail } = await setUpPool(t)
-  const alarms = { "mail-1": Date.now() - 600_000, "mail-2": Number.MAX_SAFE_INTEGER }
+  const alarms = { "mail-1": Date.now() - 36_000_000, "mail-2": Number.MAX_SAFE_INTEGER }
   for (const [name, alarm_at_ms] of Object.entries(alarms)) {
     await send("PUT", `/demo/${name}`, mails(3))
     await seek(name, { offset: "now", alarm_at_ms })
   }
   await fail()
   await open(POOL)
-  await sees(panel(page, "Progress"), "2 alarms; the oldest is 10 min late")
+  await sees(panel(page, "Progress"), "2 alarms; the oldest is 10 h late")
   await sees(panel(page, "All streams").getByRole("row", { name: "mail-2" }), "255479")
   for (const text of ["is stuck at its alarm", ERROR]) {
     await sees(panel(page, "Failing streams"), text)

@@ -53,9 +53,9 @@ export async function setUp(t, ...flags) {
     viewport: { width: 1400, height: 900 },
     permissions: ["clipboard-read"],
   })
+  context.setDefaultTimeout(Number(process.env.GUARD_MS ?? 60_000))
   const page = await context.newPage()
   const faults = []
-  page.setDefaultTimeout(Number(process.env.GUARD_MS ?? 60_000))
   page.on("pageerror", (error) => faults.push(error))
   page.on("dialog", (dialog) => faults.push(dialog.message()))
   page.on(

@@ -109,6 +109,7 @@ for (const [name, command] of Object.entries(BACKENDS)) {
     await hasStatus(first, "ready")
 
     await ask(first, "Again")
+    await shows(second, ".question", "Hi", "Again")
     await isAnswering(second)
     backend.kill("SIGKILL")
     await once(backend, "exit")

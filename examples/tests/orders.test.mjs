@@ -31,6 +31,8 @@ test("a restarted projection reads only new events, and equals a rebuilt one", a
   const { server, open } = await setUp(t)
   const [shop, office] = [await open("orders/"), await open("orders/")]
   for (const item of ["Lamp", "Chair", "Desk"]) await place(shop, item, "40")
+  // Each new order replaces all rows, so a click in that moment would miss its button.
+  await shows(shop, "#totals", "Orders: 3 · Revenue: €0.00")
   await press(shop, "Lamp", "Pay")
   await shows(office, "#totals", "Orders: 3 · Revenue: €40.00")
   await office.close()
