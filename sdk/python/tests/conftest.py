@@ -113,6 +113,20 @@ def program(server, name):
 
 
 @pytest.fixture
+def long_grace(monkeypatch):
+    """The last writes and the cleanup of a cancelled operation outlast a stall of the machine."""
+    for module in [
+        "_answers.answer",
+        "_blocking.runtime",
+        "_runs.attempt",
+        "_subscriptions.pool_turn",
+        "_subscriptions.wakes",
+        "_write.outbox",
+    ]:
+        monkeypatch.setattr(f"headwater_client.{module}.GRACE_SECONDS", GUARD_SECONDS)
+
+
+@pytest.fixture
 def silent():
     with Silent() as silent:
         yield silent

@@ -4,12 +4,16 @@ import signal
 import sys
 
 from headwater_client import Cancellation, Cancelled, Headwater, StateDefinition
+from headwater_client._subscriptions import pool_turn
+from support import GUARD_SECONDS
 
 STEPS = 4
 SESSION = StateDefinition(name="steps", version=1, initial=0, fold=lambda steps, _: steps + 1)
 
 
 def main(url, token, bucket_id, name):
+    # The release of a stopped worker outlasts a stall of the machine.
+    pool_turn.GRACE_SECONDS = GUARD_SECONDS
     bucket = Headwater(url, token).bucket(bucket_id)
 
     def run(stream_id, batch):

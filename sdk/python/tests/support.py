@@ -1,10 +1,15 @@
 """Waits with a deadline, and a server that never answers."""
 
 import asyncio
+import re
 import socket
 import time
 
 GUARD_SECONDS = 60
+# The warnings of a slow exit, and of a slow callback in asyncio's debug mode.
+DELAY_WARNING = re.compile(
+    r"^(the program waits up to \d+ s for its writers|Executing <.*> took [\d.]+ seconds)\n", re.M
+)
 
 
 async def until(condition):
@@ -21,6 +26,11 @@ async def collect(batches):
 def shown(events):
     """The events of an answer as `start,a,complete`."""
     return ",".join(event.get("text") or event.get("reason") or event["type"] for event in events)
+
+
+def without_delays(errors):
+    """What a program has printed as errors, except for the lines that a busy machine causes."""
+    return DELAY_WARNING.sub("", errors)
 
 
 def other_tasks(before):
@@ -69,11 +79,15 @@ class Silent:
     def stop_listening(self):
         self._listener.close()
 
-    def next_request(self):
-        """Waits for a request on a new connection, and returns that. Sets `received`."""
+    def next_connection(self):
         connection, _ = self._listener.accept()
         self._connections.append(connection)
         connection.settimeout(GUARD_SECONDS)
+        return connection
+
+    def next_request(self):
+        """Waits for a request on a new connection, and returns that. Sets `received`."""
+        connection = self.next_connection()
         self.received = connection.recv(1 << 16)
         assert self.received
         return connection

@@ -34,7 +34,8 @@ async def test_tool_results_of_two_tabs_start_the_model_once_unless_it_has_faile
 
     async def events(answer):
         stream = bucket.stream(f"answer-tools.{answer['id']}")
-        return [event async for batch in stream.follow() for event in batch.messages]
+        stored = [event async for batch in stream.follow() for event in batch.messages]
+        return [event for event in stored if event != {"type": "heartbeat"}]
 
     async def held():
         await shared.wait()

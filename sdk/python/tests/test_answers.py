@@ -115,6 +115,7 @@ def test_a_stop_ends_a_blocking_model_that_never_pauses(client, name):
 
 # The writer notices a stop after a second, so that `finally` has to take longer.
 @pytest.mark.parametrize(("way", "seconds"), [("stop", 1.3), ("drain", 0.3)])
+@pytest.mark.usefixtures("long_grace")
 def test_a_blocking_answer_waits_for_the_finally_of_its_model(client, name, way, seconds):
     bucket, has_begun = client.bucket("demo"), threading.Event()
     stream, turns = bucket.stream(name), bucket.stream(f"{name}-turns")

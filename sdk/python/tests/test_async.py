@@ -87,6 +87,8 @@ async def test_readers_that_stop_asking_lose_their_connection_and_no_message(asy
 
 async def test_a_slow_follower_holds_a_limited_number_of_bytes(async_client, name, monkeypatch):
     monkeypatch.setattr(follower, "MAX_WAITING_BYTES", 10)
+    # Two keep-alive events would also take the slow follower off its connection.
+    monkeypatch.setattr(follower.Follower, "keep_alive", lambda *_, **__: True)
     stream = async_client.stream(f"demo/{name}")
     await stream.create()
     slow, fast = stream.follow(), stream.follow()
@@ -206,6 +208,7 @@ def test_messages_that_the_end_of_the_event_loop_drops_are_logged(silent, caplog
     assert "1 queued messages may be missing in /demo/a" in caplog.text
 
 
+@pytest.mark.usefixtures("long_grace")
 def test_an_append_in_flight_at_the_end_of_the_event_loop_is_stored_once(
     async_client, name, monkeypatch, caplog
 ):

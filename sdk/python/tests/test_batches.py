@@ -62,6 +62,7 @@ async def test_context_variables_reach_no_other_stream(server, async_client, nam
     assert seen == ["of the worker"] * 5
 
 
+@pytest.mark.usefixtures("long_grace")
 async def test_no_batch_follows_the_one_that_stops_the_worker(server, async_client, name):
     agents, seen, shutdown = await backlog(async_client, name), [], Cancellation()
 
@@ -78,18 +79,18 @@ async def test_no_batch_follows_the_one_that_stops_the_worker(server, async_clie
     assert (seen, int((await agents.info()).streams[0].acked_offset)) == ([1, 2], 4)
 
 
-@pytest.mark.parametrize("awaits_first", [False, True])
+@pytest.mark.parametrize(("awaits_first", "lease_ms"), [(False, 4500), (True, 3000)])
 async def test_handlers_that_together_block_for_longer_than_a_lease_get_through(
-    async_client, name, awaits_first
+    async_client, name, awaits_first, lease_ms
 ):
-    _, agents = await new_pool(async_client, name, "abcdefghijklmnop", lease_ms=3000)
+    _, agents = await new_pool(async_client, name, "abcdefghijklmnop", lease_ms=lease_ms)
     calls, have_started = [], asyncio.Event()
 
     async def handle(stream_id, _):
         calls.append(stream_id)
         if awaits_first:
             await until(have_started.is_set)
-        time.sleep(0.25)
+        time.sleep(lease_ms / 1000 / 12)
 
     async with running(agents.work(handle, concurrency=16, on_error=lambda *_: None)):
         await until(lambda: len(calls) >= 16)

@@ -22,7 +22,7 @@ from headwater_client import (
     finish_interrupted,
 )
 from server import eventually
-from support import GUARD_SECONDS, shown
+from support import GUARD_SECONDS, shown, without_delays
 from test_stream import SUM, messages, total_after
 
 
@@ -35,7 +35,7 @@ def stream(client, name):
 
 def ended(process):
     errors = process.communicate(timeout=GUARD_SECONDS)[1]
-    return process.returncode, errors
+    return process.returncode, without_delays(errors)
 
 
 def test_a_large_append_causes_no_warning(stream, program):

@@ -144,8 +144,14 @@ def test_an_interrupt_inside_an_operation_leaves_the_client_usable(stream, metho
     assert messages(stream.read()) == [1]
 
 
-def test_a_handler_of_the_log_can_use_a_client_whose_request_is_retried(stream, silent, caplog):
-    unreachable, records = Headwater(silent.url, timeout=0.05, retry_for=0.5), []
+def test_a_handler_of_the_log_can_use_a_client_whose_request_is_retried(
+    stream, silent, pool, caplog
+):
+    unreachable, records = Headwater(silent.url), []
+
+    def fail_twice_and_refuse():
+        for response in [b"this is not HTTP", b"this is not HTTP", b"HTTP/1.1 403 Forbidden"]:
+            silent.next_request().sendall(response + b"\r\n\r\n")
 
     class Shipper(logging.Handler):
         def emit(self, record):
@@ -160,6 +166,7 @@ def test_a_handler_of_the_log_can_use_a_client_whose_request_is_retried(stream, 
     log.addHandler(handler)
     try:
         with unreachable, caplog.at_level(logging.INFO, log.name):
+            pool.submit(fail_twice_and_refuse)
             log.info("the first record")
     finally:
         log.removeHandler(handler)

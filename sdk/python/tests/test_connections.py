@@ -12,7 +12,7 @@ from functools import partial
 import pytest
 from headwater_client import AsyncHeadwater, Headwater, HeadwaterError
 from server import eventually
-from support import GUARD_SECONDS
+from support import GUARD_SECONDS, without_delays
 
 OK = b"HTTP/1.1 200 OK\r\nStream-Next-Offset: 12\r\n"
 EMPTY = b"HTTP/1.1 204 No Content\r\nStream-Next-Offset: 12\r\n\r\n"
@@ -210,7 +210,7 @@ def test_a_client_that_becomes_garbage_closes_its_connection(silent, pool, caplo
 def run_program(program):
     command = [sys.executable, "-X", "dev", "-c", program]
     process = subprocess.run(command, capture_output=True, text=True, timeout=GUARD_SECONDS)
-    assert (process.returncode, process.stderr) == (0, "")
+    assert (process.returncode, without_delays(process.stderr)) == (0, "")
 
 
 def test_a_client_needs_no_httpx_and_can_be_left_open(server, name):

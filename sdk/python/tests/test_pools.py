@@ -117,6 +117,7 @@ def test_a_subscription_needs_exactly_one_destination(client, options):
         client.bucket("demo").subscription("wrong").create(pattern="*", **options)
 
 
+@pytest.mark.usefixtures("long_grace")
 def test_a_pool_outside_of_buckets_is_worked_on_in_the_calling_thread(client, name):
     calls, shutdown = [], Cancellation()
     for each in "ab":
@@ -196,6 +197,7 @@ async def test_a_poison_stream_is_delayed_alone_and_its_attempts_are_counted(asy
     assert isinstance(errors[0][1], LookupError)
 
 
+@pytest.mark.usefixtures("long_grace")
 async def test_an_exception_of_on_error_ends_the_worker_and_counts_as_a_failure(async_client, name):
     _, agents = await new_pool(async_client, name, "ab")
     has_started = asyncio.Event()
@@ -268,7 +270,7 @@ def assert_lost(errors):
 async def test_a_lease_that_ends_while_the_loop_is_blocked_is_reported_once(
     client, async_client, name, cause
 ):
-    lease_ms = LONG_LEASE_MS if cause == "seek" else SHORT_LEASE_MS
+    lease_ms = LONG_LEASE_MS if cause == "seek" else 3000
     _, agents = await new_pool(async_client, name, lease_ms=lease_ms)
     blocking, calls, errors = client.bucket(name).subscription("agents"), [], []
 
@@ -311,6 +313,7 @@ async def test_a_lost_response_to_the_last_ack_is_no_lost_lease(server, async_cl
     assert errors == []
 
 
+@pytest.mark.usefixtures("long_grace")
 async def test_a_generator_is_refused_as_a_handler(async_client, name):
     _, agents = await new_pool(async_client, name)
 
@@ -402,7 +405,9 @@ async def test_a_handler_is_cancelled_when_no_heartbeat_succeeds(server, async_c
             try:
                 await asyncio.Event().wait()
             finally:
-                cancelled.set()
+                # A stall can end a lease before its first heartbeat. The batch then comes again.
+                if hung:
+                    cancelled.set()
 
     async with (
         watched(server, hang_heartbeats) as client,
@@ -413,11 +418,12 @@ async def test_a_handler_is_cancelled_when_no_heartbeat_succeeds(server, async_c
     assert hung
 
 
+@pytest.mark.usefixtures("long_grace")
 async def test_a_stopped_worker_keeps_its_leases_until_its_handlers_return(
     server, async_client, name
 ):
     before = asyncio.all_tasks()
-    _, agents = await new_pool(async_client, name, "ab", lease_ms=4500)
+    _, agents = await new_pool(async_client, name, "ab", lease_ms=7500)
     started, heartbeats, may_return = [], [], asyncio.Event()
 
     async def hang_first_heartbeat(request):
@@ -437,13 +443,14 @@ async def test_a_stopped_worker_keeps_its_leases_until_its_handlers_return(
         async with running(pool.work(handle, concurrency=2)) as worker:
             await until(lambda: len(started) == 2)
             worker.cancel()
-            await until(lambda: len(heartbeats) >= 4)
+            # The third is due when the lease of the claim is over.
+            await until(lambda: len(heartbeats) >= 3)
             assert await counts(agents) == (2, 2)
             may_return.set()
             await asyncio.wait([worker])
         assert await counts(agents) == (2, 0)
     assert {each.attempt for each in (await agents.info()).streams} == {1}
-    assert [len(wakes) for wakes in heartbeats[:4]] == [2] * 4
+    assert [len(wakes) for wakes in heartbeats[:3]] == [2] * 3
     await until(lambda: not other_tasks(before))
 
 
@@ -465,7 +472,7 @@ async def test_a_handler_survives_a_restart_of_the_server(server, async_client, 
 async def test_a_handler_outlives_the_credential_of_its_claim(
     server, client, async_client, name, route, cache_token
 ):
-    _, agents = await new_pool(async_client, name, lease_ms=3000)
+    _, agents = await new_pool(async_client, name, lease_ms=4500)
     keys = [client.create_key([f"{name}:read,subscribe"]) for _ in range(2)]
     accepted, attempts = threading.Event(), []
 

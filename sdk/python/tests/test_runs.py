@@ -24,6 +24,7 @@ from headwater_client import (
     write_answer,
 )
 from headwater_client._answers import answer
+from headwater_client._runs.worker import _Worker
 from support import GUARD_SECONDS, until
 
 KEY = "0" * 16
@@ -191,6 +192,7 @@ async def test_a_run_that_has_ended_is_no_error_when_its_client_closes(server, r
 
 
 @pytest.mark.parametrize("end", ["stop", "drain"])
+@pytest.mark.usefixtures("long_grace")
 async def test_wait_and_a_drain_cover_the_finally_of_an_agent(runs, bucket, name, end):
     progress = []
 
@@ -413,7 +415,15 @@ async def test_bad_input_changes_nothing(runs, bucket, client, name):
     assert await ids_with(bucket, f"run-{name}") == []
 
 
-async def test_a_run_can_be_stopped_in_a_full_bucket(async_client, server):
+async def test_a_run_can_be_stopped_in_a_full_bucket(async_client, server, monkeypatch):
+    watch, has_stopped = _Worker._watch, asyncio.Event()
+
+    async def watch_after_the_stop(worker):
+        """A worker that notices a refused append first ends its run with `error`."""
+        await has_stopped.wait()
+        await watch(worker)
+
+    monkeypatch.setattr(_Worker, "_watch", watch_after_the_stop)
     bucket = async_client.bucket("full-runs")
     await bucket.create()
     runs = AsyncRunStore(bucket, on_error=lambda *_: None)
@@ -421,4 +431,5 @@ async def test_a_run_can_be_stopped_in_a_full_bucket(async_client, server):
     headers = {"Authorization": f"Bearer {server.token}", "Content-Type": "application/json"}
     assert server.ask("PUT", "/-/limits/full-runs", '{"max_bytes":1}', headers).status == 200
     await runs.stop("thread")
+    has_stopped.set()
     assert await run.wait() == "stopped"

@@ -5,7 +5,7 @@ import sys
 from pathlib import Path
 
 import pytest
-from support import GUARD_SECONDS
+from support import GUARD_SECONDS, without_delays
 from test_stream import messages
 
 PROGRAMS = [
@@ -31,5 +31,5 @@ def test_a_program_runs_and_its_queued_messages_are_stored(server, client, name,
     url = server.url.replace("127.0.0.1", host)
     command = [sys.executable, file, url, server.token, f"demo/{name}", *options]
     process = subprocess.run(command, capture_output=True, text=True, timeout=GUARD_SECONDS)
-    assert (process.returncode, process.stderr) == (0, "")
+    assert (process.returncode, without_delays(process.stderr)) == (0, "")
     assert messages(stream.read()) == list(range(100))

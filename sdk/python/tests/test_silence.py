@@ -7,7 +7,7 @@ import time
 
 import pytest
 from headwater_client import AsyncHeadwater, Headwater
-from headwater_client._http import short_wait
+from headwater_client._http import connector, short_wait
 from support import GUARD_SECONDS, Silent
 
 STORED = b"HTTP/1.1 204 No Content\r\nStream-Next-Offset: 12\r\nConnection: close\r\n\r\n"
@@ -35,10 +35,11 @@ def test_the_wait_is_short_again_after_the_time_for_a_slow_server(silent, pool, 
     monkeypatch.setattr(short_wait, "SLOW_SERVER_SECONDS", 0)
     with Headwater(silent.url) as client:
         pool.submit(client.stream("demo/a").append, 1)
-        silent.next_request()
-        silent.next_request()
+        # After a stall, a wait can end before its request is sent.
+        silent.next_connection()
+        silent.next_connection()
         began = time.monotonic()
-        silent.next_request()
+        silent.next_connection()
         assert time.monotonic() - began < 30
 
 
@@ -57,6 +58,9 @@ def two_nodes(monkeypatch):
     """Two nodes under one name. The first is listed twice, so that a turn alone cannot avoid it."""
     if sys.platform != "linux":
         pytest.skip("only Linux has a second loopback address")
+    # No wait ends by itself before the request has reached its node.
+    monkeypatch.setattr(short_wait, "SHORT_WAIT_SECONDS", GUARD_SECONDS / 2)
+    monkeypatch.setattr(connector, "OTHER_ADDRESSES_SECONDS", GUARD_SECONDS / 2)
     with Silent() as first, Silent("127.0.0.2") as second:
         usual = socket.getaddrinfo
         nodes = [first.address, first.address, second.address]
@@ -70,12 +74,20 @@ def two_nodes(monkeypatch):
         yield first, second
 
 
+def end_short_wait(client):
+    waits = client._session.state.short_waits
+    (wait,) = waits.tasks
+    wait.due_at = time.monotonic()
+    waits.check_at(wait.due_at)
+
+
 @pytest.mark.parametrize("message", ["small", "x" * 20_000], ids=["small", "large"])
 async def test_a_retry_goes_to_another_address_of_the_name(two_nodes, message):
     first, second = two_nodes
     async with AsyncHeadwater("http://cluster.invalid") as client:
         appending = asyncio.create_task(client.stream("demo/a").append(message))
         await asyncio.to_thread(first.next_request)
+        end_short_wait(client)
         (await asyncio.to_thread(second.next_request)).sendall(STORED)
         assert (await appending).offset == "12"
 
@@ -86,5 +98,6 @@ async def test_a_silent_address_is_used_again_if_the_others_refuse(two_nodes):
     async with AsyncHeadwater("http://cluster.invalid") as client:
         appending = asyncio.create_task(client.stream("demo/a").append(1))
         await asyncio.to_thread(first.next_request)
+        end_short_wait(client)
         (await asyncio.to_thread(first.next_request)).sendall(STORED)
         assert (await appending).offset == "12"

@@ -221,6 +221,7 @@ async def test_a_run_that_has_ended_is_not_executed_again(setup):
     assert setup.inputs() == ["next"]
 
 
+@pytest.mark.usefixtures("long_grace")
 async def test_any_number_of_stopping_workers_hand_a_run_over_at_once(setup):
     await setup.pool.create(pattern="hw-queue-*", pool=True, lease_ms=600_000)
     run = await setup.runs.submit("a", "silent")

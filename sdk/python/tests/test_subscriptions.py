@@ -141,6 +141,7 @@ async def test_a_fenced_worker_acknowledges_nothing_more_and_claims_again(async_
     assert seen == ["a", "a", "b"]
 
 
+@pytest.mark.usefixtures("long_grace")
 async def test_a_cancelled_worker_gives_back_its_wake_and_leaves_no_task(async_client, name):
     before, has_started = asyncio.all_tasks(), asyncio.Event()
     bucket, subscription = await subscribe(
@@ -161,6 +162,7 @@ async def test_a_cancelled_worker_gives_back_its_wake_and_leaves_no_task(async_c
 
 @pytest.mark.parametrize("concurrency", [1, 2])
 @pytest.mark.parametrize("look", ["flag", "flag in a thread", "request", "other flag", "none"])
+@pytest.mark.usefixtures("long_grace")
 def test_a_handler_that_has_seen_the_stop_acknowledges_nothing(client, name, look, concurrency):
     bucket, shutdown, other, errors = client.bucket(name), Cancellation(), Cancellation(), []
     bucket.create()
@@ -192,6 +194,7 @@ def test_a_handler_that_has_seen_the_stop_acknowledges_nothing(client, name, loo
 
 
 @pytest.mark.parametrize("catches", [True, False])
+@pytest.mark.usefixtures("long_grace")
 async def test_a_handler_that_catches_its_cancellation_acknowledges_nothing(
     async_client, name, catches
 ):
@@ -299,6 +302,7 @@ async def test_the_key_set_is_cached_and_fetched_again_for_a_new_key(server, nam
             await client.verify_webhook(*old)
 
 
+@pytest.mark.usefixtures("long_grace")
 def test_a_handler_that_returns_after_a_cancellation_is_acknowledged(client, name):
     bucket, shutdown = client.bucket("demo"), Cancellation()
     job, subscription = bucket.stream(name), bucket.subscription(name)
@@ -310,6 +314,7 @@ def test_a_handler_that_returns_after_a_cancellation_is_acknowledged(client, nam
     asyncio.run(until(lambda: not subscription.info().streams[0].pending))
 
 
+@pytest.mark.usefixtures("long_grace")
 async def test_a_cancelled_blocking_worker_waits_for_its_concurrent_handlers(
     client, async_client, name
 ):

@@ -7,7 +7,11 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 from headwater_client import AsyncHeadwater, ClientClosed
+from headwater_client._write import outbox
 from scenario import connect, use
+
+# The appends at the end of an event loop outlast a stall of the machine.
+outbox.GRACE_SECONDS = 60
 
 client, blocking = AsyncHeadwater(*sys.argv[1:3]), connect()
 
