@@ -62,7 +62,8 @@ class DeletionTest(ClusterTest):
 
     def wait_for_refusal(self, node):
         wait_for_log(node, REFUSING)
-        self.assertEqual(readiness(node)["status"], "disk_failed")
+        # Readiness repeats its last result if a check of the disk takes 750 ms.
+        wait_until("the status", lambda: readiness(node)["status"] == "disk_failed")
         refusal = node.ask("POST", STREAM, "refused")
         self.assert_problem(refusal, 503, effect="not-applied")
 

@@ -73,6 +73,8 @@ class Failover(ClusterTest):
 
     def test_a_standby_with_a_shorter_limit_waits_for_four_heartbeats_of_the_owner(self):
         owner, gateway = self.node("owner"), self.gateway()
+        # Only a heartbeat tells the standby the interval of the owner.
+        wait_until("a heartbeat", lambda: self.status()["heartbeat_at_ms"])
         standby = self.node("standby", "--takeover-after", "1s", gateway=gateway)
 
         def polls():

@@ -7,7 +7,7 @@ import threading
 
 from tests.cluster.nodes import GUARD_SECONDS, REACHABLE_TIMEOUT, is_ready, wait_until
 from tests.cluster.uplinks import ClusterTest, proxied, wait_for_uplinks
-from tests.support.server import BINARY
+from tests.support.server import BINARY, eventually
 
 JSON = {"Content-Type": "application/json"}
 #: Long enough for the requests of a busy machine to meet in one commit.
@@ -18,6 +18,16 @@ def post(node, path, **members):
     answer = node.ask("POST", path, json.dumps(members).encode(), JSON)
     assert answer.status == 200, answer.body
     return json.loads(answer.body)
+
+
+def complete_entries(node, path, offsets):
+    """A page leaves without the remaining streams if storage stands still for 500 ms."""
+
+    def read():
+        entries = post(node, path, streams=offsets)["streams"]
+        return all(entry["up_to_date"] for entry in entries) and entries
+
+    return eventually("a page with all streams", GUARD_SECONDS, read)
 
 
 def creating(names, **members):
@@ -77,7 +87,7 @@ class ManyStreams(ClusterTest):
         wait_until("the failover", lambda: is_ready(standby))
         again = post(standby, "/-/append/demo", appends=appends, atomic=True)["results"]
         self.assertEqual([result["duplicate"] for result in again], [True] * 1000)
-        entries = post(standby, "/-/read/demo?live=long-poll", streams=offsets)["streams"]
+        entries = complete_entries(standby, "/-/read/demo?live=long-poll", offsets)
         self.assertEqual([entry["messages"] for entry in entries], [[1, 2]] * 1000)
 
     def test_a_standby_finds_the_last_message_of_each_stream(self):
@@ -85,7 +95,7 @@ class ManyStreams(ClusterTest):
         wait_for_uplinks(standby)
         names = [str(n) for n in range(60)]
         post(owner, "/-/append/demo", appends=creating(names))
-        entries = post(standby, "/-/read/demo", streams=dict.fromkeys(names, "tail-1"))["streams"]
+        entries = complete_entries(standby, "/-/read/demo", dict.fromkeys(names, "tail-1"))
         found = [(entry["messages"], entry["record_start"]) for entry in entries]
         self.assertEqual(found, [([2], 1)] * 60)
 

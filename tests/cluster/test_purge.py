@@ -79,7 +79,9 @@ class Marks(PurgeTest):
             if number % 3 == 0:
                 node.restart()
             self.erase(node, number)
-            self.check(files(self.folder / "a"))
+            # A compaction could move a mark to a folder that the search has already listed.
+            with paused(node):
+                self.check(files(self.folder / "a"))
             self.workload.check_reads(node)
             self.check_backup("a")
 
@@ -93,8 +95,9 @@ class Marks(PurgeTest):
             self.workload.run(node, STEPS // 4)
             self.erase(node, number)
             catch_up(node)
-            self.check(files(self.folder / "a"))
-            self.check(self.objects())
+            with paused(node):
+                self.check(files(self.folder / "a"))
+                self.check(self.objects())
         self.check_backup(self.url)
         self.tool("restore", self.url, "restored")
         self.workload.check_reads(self.serve("restored"))

@@ -109,6 +109,10 @@ class ScopeStreams(ClusterTest):
         # This read leaves the bucket with a debt of five minutes.
         read = json.dumps({"streams": dict.fromkeys(names, "-1")})
         self.expect(200, standby, "POST", "/-/read/demo", read, self.ada)
+        # A page has fewer streams, and costs less, if storage stands still for 500 ms.
+        wait_until(
+            "the debt", lambda: standby.ask("POST", "/-/read/demo", read, self.ada).status == 429
+        )
 
         self.expect(200, standby, "HEAD", LIST, None, backend)
         self.expect(204, standby, "POST", LIST, '{"scopes":[]}', backend)

@@ -50,7 +50,8 @@ class Pools(SplitTest):
         old = self.old_node("old", "--takeover-after=1h", gateway=store)
         new = self.new_node("new", "--takeover-after=1h")
         self.create(old, "/acme")
-        self.expect(201, old, "PUT", POOL, {"type": "pool", "pattern": "inbox.*"})
+        pool = {"type": "pool", "pattern": "inbox.*", "lease_ttl_ms": 600_000}
+        self.expect(201, old, "PUT", POOL, pool)
         self.expect(201, old, "PUT", "/acme/inbox.a", [1])
         done = {"lease": self.claim(old)["lease"], "done": True, "retry_after_ms": 600_000}
         ack = {"wakes": [done], "claim": {"worker": "w", "limit": 2}}
