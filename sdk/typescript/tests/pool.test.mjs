@@ -5,8 +5,7 @@ import { generateKeyPairSync, randomUUID, sign } from "node:crypto"
 import { mkdtempSync, rmSync, writeFileSync } from "node:fs"
 import { hostname, tmpdir } from "node:os"
 import { join } from "node:path"
-import { buffer } from "node:stream/consumers"
-import { test } from "node:test"
+import { describe, test } from "node:test"
 import { format } from "node:util"
 import { Headwater, RetryAfter } from "headwater-client"
 import { startServer } from "../../../tests/support/server.mjs"
@@ -15,8 +14,10 @@ import { newPool, startProgram, work } from "./pool-support.mjs"
 import { all, BINARY, messagesOf, range, setUp, until } from "./support.mjs"
 
 const { server, client } = await setUp()
-/** Short enough to wait for, and long enough for heartbeats on a busy machine. */
+/** Short enough to wait for its expiry. */
 const LEASE = { leaseMs: 3000 }
+/** Even after a lost heartbeat, the next one has three seconds for its response. */
+const LONG_LEASE = { leaseMs: 9000 }
 
 async function proxied(t) {
   const proxy = await openProxy(t, server.url)
@@ -37,6 +38,8 @@ test("workers share the streams, and each stream is handled once and in order", 
   async function handler({ id, messages, lease }) {
     assert.ok(!running.has(id))
     running.add(id)
+    // One worker could finish all streams before the claim of the other arrives.
+    await until(() => workers.every(({ calls }) => calls.length > 0))
     const leased = jobs.bucket.withLease(lease)
     await leased.stream("log").append(messages.map((number) => [id, number]))
     if (messages.at(-1) < 3) await leased.stream(id).append([messages.at(-1) + 1])
@@ -199,10 +202,12 @@ async function withWakeStream(options) {
   return jobs
 }
 
-for (const [type, create] of Object.entries({
+const TYPES = {
   pool: (options) => newPool(client, 1, options),
   "wake stream": withWakeStream,
-})) {
+}
+
+for (const [type, create] of Object.entries(TYPES)) {
   test(`${type}: a lease whose last acknowledgement is refused is reported once`, async (t) => {
     const jobs = await create({ leaseMs: 600_000 })
     const worker = work(t, client, jobs)
@@ -220,36 +225,23 @@ for (const [type, create] of Object.entries({
     // The claim stays young on a busy machine.
     const now = performance.now()
     t.mock.method(performance, "now", () => now)
-    const stopped = new Promise((resolve) => {
-      proxy.inject(/\/claim/, async ({ response, forward }) => {
-        const upstream = await forward()
-        const body = await buffer(upstream)
-        resolve(worker.stop())
-        response.writeHead(upstream.statusCode, upstream.headers).end(body)
-      })
-    })
-    const worker = work(t, proxy.client, jobs)
+    let stopped
+    // The response is in memory at the stop, so the wait for it cannot run out.
+    async function stopping(url, init) {
+      const response = await fetch(url, init)
+      if (!url.pathname.endsWith("/claim")) return response
+      const body = await response.arrayBuffer()
+      stopped = worker.stop()
+      return new Response(body, response)
+    }
+    const worker = work(t, new Headwater(proxy.url, null, { fetch: stopping }), jobs)
+    await until(() => Boolean(stopped))
     await stopped
     await until(async () => {
       const { holder, leasedStreams } = await jobs.pool.info()
       return !holder && !leasedStreams
     })
     assert.deepEqual([worker.calls, worker.errors, proxy.matching(/\/claim/).length], [[], [], 1])
-  })
-
-  test(`${type}: the lease outlasts a hung heartbeat and a stop, until one last request`, async (t) => {
-    const [jobs, proxy] = [await create(LEASE), await proxied(t)]
-    proxy.inject(/\/ack/, hang)
-    const worker = work(t, proxy.client, jobs)
-    const call = await worker.call(0)
-    assert.equal("lease" in call, type === "pool")
-    worker.stop()
-    await until(() => proxy.matching(/\/ack/).length >= 4)
-    call.end()
-    await until(async () => (await jobs.pool.info()).pendingStreams === 0)
-    const sent = (await proxy.acks()).map((body) => body.wakes?.[0] ?? body)
-    const writes = sent.filter(({ acks, done }) => done || acks?.length)
-    assert.deepEqual([writes.length, writes[0].acks.length, writes[0].done], [1, 1, true])
   })
 }
 
@@ -265,16 +257,10 @@ test("without heartbeats, a handler is cancelled, and its batch is not acknowled
   assertLost(worker.errors.slice(0, 2), jobs.ids)
   const heartbeat = { wakes: calls.map(({ lease }) => ({ lease })) }
   const inOrder = ({ wakes }) => new Set(wakes.map((wake) => JSON.stringify(wake)))
-  for (const body of await proxy.acks()) assert.deepEqual(inOrder(body), inOrder(heartbeat))
-})
-
-test("a seek cancels only the handler of its stream", async (t) => {
-  const jobs = await newPool(client, 2, LEASE)
-  const worker = work(t, client, jobs, { concurrency: 2 })
-  const [fenced, other] = await Promise.all(range(2).map(worker.call))
-  await jobs.pool.seek({ [fenced.id]: "now" })
-  await until(() => fenced.signal.aborted)
-  assert.deepEqual([fenced.signal.reason.code, other.signal.aborted], ["FENCED", false])
+  const [first, ...later] = (await proxy.acks()).map(inOrder)
+  assert.deepEqual(first, inOrder(heartbeat))
+  // One lease can expire just before a heartbeat, and the other just after it.
+  for (const wakes of later) assert.deepEqual(new Set([...first, ...wakes]), first)
 })
 
 test("a lost response to the last acknowledgement repeats nothing", async (t) => {
@@ -360,26 +346,55 @@ test("RetryAfter and start refuse values without a meaning", async () => {
 
 const BLOCKING_WORKER = `
   import { Headwater } from "headwater-client"
-  const [url, id, awaits] = process.argv.slice(1)
+  const [url, id, blockMs, awaits] = process.argv.slice(1)
   const bucket = new Headwater(url).bucket(id)
   let shared
   async function handler(batch) {
     console.log(batch.id)
     if (awaits) await (shared ??= bucket.stream("log").head().finally(() => (shared = undefined)))
-    Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 250)
+    Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, Number(blockMs))
   }
   await bucket.subscription("jobs").work(handler, { concurrency: 16, onError() {} })`
 
-test("handlers that together block for longer than a lease each run once", async (t) => {
-  const jobs = await newPool(client, 16, LEASE)
-  const { lines } = startProgram(t, BLOCKING_WORKER, server.url, jobs.bucket.id)
-  await jobs.has(0, 0)
-  assert.equal(lines.length, 16)
+// These tests wait for heartbeats, so they run side by side.
+describe("leases that must not expire", { concurrency: true }, () => {
+  for (const [type, create] of Object.entries(TYPES)) {
+    test(`${type}: the lease outlasts a hung heartbeat and a stop, until one last request`, async (t) => {
+      const [jobs, proxy] = [await create(LONG_LEASE), await proxied(t)]
+      proxy.inject(/\/ack/, hang)
+      const worker = work(t, proxy.client, jobs)
+      const call = await worker.call(0)
+      assert.equal("lease" in call, type === "pool")
+      worker.stop()
+      await until(() => proxy.matching(/\/ack/).length >= 4)
+      call.end()
+      await until(async () => (await jobs.pool.info()).pendingStreams === 0)
+      const sent = (await proxy.acks()).map((body) => body.wakes?.[0] ?? body)
+      const writes = sent.filter(({ acks, done }) => done || acks?.length)
+      assert.deepEqual([writes.length, writes[0].acks.length, writes[0].done], [1, 1, true])
+    })
+  }
+
+  test("a seek cancels only the handler of its stream", async (t) => {
+    const jobs = await newPool(client, 2, LONG_LEASE)
+    const worker = work(t, client, jobs, { concurrency: 2 })
+    const [fenced, other] = await Promise.all(range(2).map(worker.call))
+    await jobs.pool.seek({ [fenced.id]: "now" })
+    await until(() => fenced.signal.aborted)
+    assert.deepEqual([fenced.signal.reason.code, other.signal.aborted], ["FENCED", false])
+  })
+
+  test("handlers that together block for longer than a lease each run once", async (t) => {
+    const jobs = await newPool(client, 16, LONG_LEASE)
+    const { lines } = startProgram(t, BLOCKING_WORKER, server.url, jobs.bucket.id, 750)
+    await jobs.has(0, 0)
+    assert.equal(lines.length, 16)
+  })
 })
 
 test("handlers that block after the same request get through with fewer slots", async (t) => {
   const jobs = await newPool(client, 16, LEASE)
-  startProgram(t, BLOCKING_WORKER, server.url, jobs.bucket.id, "awaits")
+  startProgram(t, BLOCKING_WORKER, server.url, jobs.bucket.id, 250, "awaits")
   await jobs.has(0, 0)
 })
 
@@ -429,7 +444,7 @@ test("a handler outlasts the JWT with which its stream was claimed", async (t) =
   const args = ["serve", "--auth", "--jwt-keys", keys]
   const { url, kill } = await startServer(process.env.HEADWATER_BINARY, args)
   t.after(kill)
-  const jobs = await newPool(new Headwater(url, process.env.HEADWATER_ROOT_KEY), 1, LEASE)
+  const jobs = await newPool(new Headwater(url, process.env.HEADWATER_ROOT_KEY), 1, LONG_LEASE)
   // A token must not be older than its bucket, and its time has whole seconds.
   const createdBy = Date.now()
   await until(() => Date.now() > createdBy + 1000)

@@ -12,6 +12,7 @@ const client = new Headwater(server.url, ROOT_KEY)
 
 const idOf = (number) => `s${String(number).padStart(4, "0")}`
 const isShared = (url) => url.pathname.startsWith("/-/read/")
+const isFeed = (url) => url.pathname.startsWith("/-/changes/")
 const isListing = (url) => url.pathname.endsWith("/streams")
 const isBootstrap = (url) => url.pathname.endsWith("/bootstrap")
 const isOwn = (url) => /\/s\d+/.test(url.pathname)
@@ -64,14 +65,16 @@ function shortListings({ searchParams }) {
 test("a thousand streams share a request, and one request runs ahead", async (t) => {
   const { urls, follow } = await filled(t, 2002)
   const batches = follow()
+  // If the first event of the feed takes a second, the client asks again without SSE.
+  const requests = () => urls.filter((url) => !isFeed(url) || url.searchParams.has("live"))
   const taken = await take(batches, 1000)
-  assert.equal(urls.length, 3)
+  assert.equal(requests().length, 3)
   taken.push(...(await take(batches, 1002)))
   assert.deepEqual(
     summary(taken),
     range(2002).map((n) => `${idOf(n)} ${n}`),
   )
-  assert.equal(urls.length, 4)
+  assert.equal(requests().length, 4)
 })
 
 test("a group is limited in bytes, and its streams come whole from small pages", async (t) => {

@@ -1,7 +1,6 @@
 import assert from "node:assert/strict"
 import { AsyncLocalStorage } from "node:async_hooks"
 import { test } from "node:test"
-import { setTimeout as sleep } from "node:timers/promises"
 import { Headwater, HeadwaterError } from "headwater-client"
 import { answerWith, hideHeader, loseNextAnswer, openStream, SUM } from "./state-support.mjs"
 import { messagesOf, newPath, range, SURFACES, setUp, until } from "./support.mjs"
@@ -144,11 +143,16 @@ test("in an outage, waiting updates fail together with the first", async () => {
   assert.equal((await handle.update(deposit)).state, 1)
 })
 
-test("neither a long queue nor another update's own failure fails an update", async () => {
+test("neither a long queue nor another update's own failure fails an update", async (t) => {
   const { stream, network } = await openStream(server, { retryForMs: 0 })
   const handle = stream.state(SUM)
-  const callOtherService = () =>
-    sleep(1100).then(() => Promise.reject(new HeadwaterError(503, "HTTP_503", "")))
+  // On a real clock, the one refused append could take a second, and so count as an outage.
+  let now = performance.now()
+  t.mock.method(performance, "now", () => now)
+  async function callOtherService() {
+    now += 1100
+    throw new HeadwaterError(503, "HTTP_503", "")
+  }
   const withStatus = (status) => () => {
     answerWith(network, status ? "POST" : "nothing", status)
     return [1]

@@ -9,10 +9,14 @@ import { command, recreate, SUM } from "./state-support.mjs"
 import { newPath, range, SURFACES, setUp } from "./support.mjs"
 
 const { server } = await setUp()
-const { fetch } = globalThis
+const { fetch, setTimeout } = globalThis
 afterEach(() => mock.restoreAll())
 const sumsOf = (streams, definition = SUM) =>
   Promise.all(streams.map(async (stream) => (await stream.state(definition).load()).state))
+
+/** Extends the two seconds and the upload time after which a shared load gives up on the server. */
+const patientTimeout = (run, ms, ...args) =>
+  setTimeout(run, ms >= 2000 && ms < 3000 ? 60_000 : ms, ...args)
 
 /** Streams with their numbers as events. */
 async function accounts(count, { surface, token = "key", sharedRead = fetch, ...options } = {}) {
@@ -23,6 +27,7 @@ async function accounts(count, { surface, token = "key", sharedRead = fetch, ...
     return (kind === "read" ? sharedRead : fetch)(url, init)
   }
   mock.method(globalThis, "fetch", observed)
+  if (sharedRead === fetch) mock.method(globalThis, "setTimeout", patientTimeout)
   const client = new Headwater(server.url, token, options)
   const streams = await Promise.all(
     range(count).map(() => client.stream(newPath(surface)).create()),

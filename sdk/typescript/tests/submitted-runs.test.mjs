@@ -516,9 +516,10 @@ describe("submitted runs", { concurrency: true, timeout: 180_000 }, () => {
 test("a run goes on through kill -9 of the server, without a second call", async (t) => {
   const { runs, work } = await setUpBucket(t)
   const crashed = new AbortController()
+  const hasCrashed = once(crashed.signal, "abort")
   const { calls } = work(async function* () {
     yield "a"
-    await once(crashed.signal, "abort")
+    await hasCrashed
     yield "b"
   })
   const run = await runs.submit("a", 1)
