@@ -40,9 +40,11 @@ test("a reader renews a link that expires, even if the renewal fails at first", 
   let calls = 0
   const renew = () => {
     if (++calls === 2) throw new TypeError("fetch failed")
-    return signLink(key, path, { expiresInSeconds: calls === 1 ? 2 : 600 })
+    return signLink(key, path, { expiresInSeconds: calls === 1 ? 1 : 600 })
   }
-  const read = messagesOf(open(path, renew).follow())
+  // With the cache, only the expiry causes a further call, whichever request it meets.
+  const reader = new Headwater(server.url, renew, { cacheToken: true })
+  const read = messagesOf(reader.stream(path).follow())
   await until(() => calls === 3)
   await stream.close(1)
   assert.deepEqual([await read, calls], [[1], 3])

@@ -2,12 +2,16 @@ import assert from "node:assert/strict"
 import { test } from "node:test"
 import { setTimeout } from "node:timers/promises"
 import { Conflict, finishInterrupted, Headwater, stopAnswer, writeAnswer } from "headwater-client"
+import { holdTimers } from "./held-timers.mjs"
 import { messagesOf, newPath, range, setUp } from "./support.mjs"
 
 const { server, client } = await setUp()
 const create = (path = newPath()) => client.stream(path).create()
 const shown = async (stream) =>
   (await messagesOf(stream.read())).map((event) => event.text ?? event.reason ?? event.type).join()
+
+/** After a stop, `writeAnswer` waits so long for the stored end and for the model. */
+const GRACE_MS = 2000
 
 async function* tokens(between) {
   yield "a"
@@ -50,7 +54,8 @@ test("a reader stops the answer and the model", async () => {
   assert.deepEqual([await shown(stream), exhausted], ["start,stopped", false])
 })
 
-test("a signal stops the answer", async () => {
+test("a signal stops the answer", async (t) => {
+  holdTimers(t, (ms) => ms === GRACE_MS)
   const [stream, stop] = [await create(), new AbortController()]
   const model = tokens(() => stop.abort())
   assert.equal(await writeAnswer(stream, model, stop), "stopped")
@@ -74,13 +79,14 @@ for (const isRemote of [true, false]) {
   })
 }
 
-test("an answer does not wait for a silent model that has no signal", async () => {
+test("an answer does not wait for a silent model that has no signal", async (t) => {
+  holdTimers(t, (ms) => ms === GRACE_MS)
   const stream = await create()
   const order = []
   const model = {
     [Symbol.asyncIterator]: () => model,
     next: () => stopAnswer(stream).then(() => new Promise(() => {})),
-    return: () => setTimeout(1500).then(() => order.push("model")),
+    return: () => setTimeout(60_000, null, { ref: false }).then(() => order.push("model")),
   }
   await writeAnswer(stream, model).then(() => order.push("answer"))
   assert.deepEqual(order, ["answer"])

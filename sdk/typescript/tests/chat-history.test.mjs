@@ -26,8 +26,12 @@ async function begin(t) {
     async function fetchUnlessAsleep(url, init) {
       if (init.method === "POST") isAsleep = false
       const isLoad = !init.method && !`${url}`.includes("announce=") && page.status !== "submitted"
-      if (isLoad) await until(() => !isAsleep || init.signal.aborted)
-      return fetch(url, init)
+      const awake = () => until(() => !isAsleep || init.signal.aborted)
+      if (isLoad) await awake()
+      const response = await fetch(url, init)
+      // A load that was under way when the page fell asleep can have a later turn.
+      if (isLoad) await awake()
+      return response
     }
     const page = chat.open({ transport: { fetch: fetchUnlessAsleep } })
     return Object.assign(page, { sleep: (asleep = true) => (isAsleep = asleep) })

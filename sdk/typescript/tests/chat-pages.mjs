@@ -36,10 +36,12 @@ export async function start(t, server = shared.server, url = server.url) {
   }
 
   async function converse(chat, question, answer) {
-    const call = await ask(chat, question)
+    const sent = chat.sendMessage({ text: question })
+    const call = await backend.call()
     call.say(answer)
     call.finish()
-    await until(() => chat.status === "ready")
+    // The chat also becomes ready when it has read the earlier answer of another tab.
+    await Promise.all([sent, until(() => chat.status === "ready")])
   }
   return { backend, bucket, id, open, ask, converse }
 }

@@ -159,8 +159,11 @@ describe("a log that closes", { concurrency: true }, () => {
       const args = ["--input-type=module", "-e", program, route.url, rootKey, path]
       const options = { cwd: import.meta.dirname, timeout: 50_000 }
       const output = await promisify(execFile)(process.execPath, args, options)
-      // The warning depends on how many attempts fit before the deadline.
-      if (!isOnline) output.stderr = output.stderr.replace(/^headwater: no response .*\n/, "")
+      // The warning depends on how many attempts fit before the deadline, or on a slow proxy.
+      const warning = isOnline
+        ? /^headwater: no response .* for 5 s.*\n/
+        : /^headwater: no response .*\n/
+      output.stderr = output.stderr.replace(warning, "")
       assert.deepEqual([{ ...output }, await storedText()], [{ stdout, stderr: "" }, text])
     })
   }

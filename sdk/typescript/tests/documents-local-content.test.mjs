@@ -15,6 +15,7 @@ import {
   updatesOf,
   YJS,
 } from "./documents.mjs"
+import { holdTimers } from "./held-timers.mjs"
 import { BINARY, messagesOf, newPath, range, setUp, until } from "./support.mjs"
 
 const rootKey = randomBytes(32).toString("hex")
@@ -139,7 +140,7 @@ describe("content from a local copy or a peer", { concurrency: true }, () => {
     test(`${kind.name}: flush outlasts a close before the comparison`, async (t) => {
       const [stream, doc] = [await create(), kind.create()]
       type(kind, doc, "a")
-      const { log } = join(t, kind, stream, { doc })
+      const { log } = join(t, kind, stream, { doc, closeTimeoutMs: 120_000 })
       const flushed = log.flush()
       log.close()
       await flushed
@@ -240,10 +241,14 @@ for (const kind of [YJS, LORO]) {
         for (const peer of editors) queueMicrotask(() => kind.merge(peer.doc, update))
       })
     }
+    // A peer gives the author 0.5 to 2 s to store an edit, and a slow machine can need more.
+    const release = holdTimers(t, (ms) => ms >= 500 && ms <= 2000)
+    const countStored = async () => (await messagesOf(stream.read())).length
     for (const round of range(20)) await editors[round % 4].type("a")
+    await until(async () => (await countStored()) >= 20)
+    release()
     await Promise.all(editors.map(({ log }) => log.flush()))
-    // A slow machine can delay an author beyond its time.
-    assert.ok((await messagesOf(stream.read())).length <= 23)
+    assert.equal(await countStored(), 20)
   })
 }
 

@@ -4,10 +4,14 @@ import { syncPresence } from "headwater-client/yjs"
 import { Awareness, encodeAwarenessUpdate } from "y-protocols/awareness"
 import { Doc } from "yjs"
 import { openRoute } from "./documents.mjs"
+import { holdTimers } from "./held-timers.mjs"
 import { BINARY, newPath, range, setUp, until } from "./support.mjs"
 
 const { server, client } = await setUp()
 const create = (path = newPath()) => client.stream(path, BINARY).create()
+
+/** A client gives up the request that announces its leave after this time. */
+const LEAVE_MS = 2000
 
 /** Without its heartbeat and its timeout, so that only the log can show or remove a person. */
 function person(name) {
@@ -48,6 +52,7 @@ test("a newcomer sees who is there, and nobody from the snapshot or the history"
 })
 
 test("a person disappears on close, on destroy and without a local state", async (t) => {
+  holdTimers(t, (ms) => ms === LEAVE_MS)
   const stream = await create()
   const [ada, ben, cleo, dan] = ["Ada", "Ben", "Cleo", "Dan"].map((name) => enter(t, stream, name))
   for (const { sees } of [ada, ben]) await sees("Ada", "Ben", "Cleo", "Dan")
@@ -60,6 +65,7 @@ test("a person disappears on close, on destroy and without a local state", async
 })
 
 test("a page disappears on pagehide, and is back on pageshow", async (t) => {
+  holdTimers(t, (ms) => ms === LEAVE_MS)
   const stream = await create()
   const [ada, ben] = ["Ada", "Ben"].map((name) => enter(t, stream, name))
   await ada.sees("Ada", "Ben")
@@ -79,7 +85,8 @@ test("after an outage, a client sees who is there, and sends only its last state
   await stream.append([crashed("Before")])
   await ada.sees("Ada", "Before", "Ben")
   route.setOnline(false)
-  await until(() => ada.log.status === "retrying")
+  // A failed append changes `status` before the reader has noticed the outage.
+  await until(() => ada.log.readerStatus === "retrying")
   ben.log.close()
   await stream.append([crashed("During")])
   const cleo = enter(t, stream, "Cleo")

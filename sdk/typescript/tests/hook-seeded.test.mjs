@@ -4,6 +4,7 @@ import assert from "node:assert/strict"
 import { test } from "node:test"
 import { setTimeout } from "node:timers/promises"
 import { randomFrom } from "../../../tests/support/random.mjs"
+import { holdTimers } from "./held-timers.mjs"
 import { connect, IMMUTABLE, MUTABLE, mountLive, offline } from "./hook-support.mjs"
 import { range, setUp, until } from "./support.mjs"
 
@@ -73,6 +74,8 @@ function check(renders) {
 
 for (const seed of range(Number(process.env.SEEDS ?? 4))) {
   test(`own events show once, stay, and keep their order, with seed ${seed}`, async (t) => {
+    // A failed command is taken back if the schedule holds its request for the tail for 3 s.
+    holdTimers(t, (ms) => ms === 3000)
     const { client, stream, other, network, stored } = await connect(server)
     const schedule = new Schedule(seed)
     const [issued, mounts] = [[], []]
