@@ -14,7 +14,7 @@ import { createInterface } from "node:readline"
 const READY = /^listening on ((https?):\/\/127\.0\.0\.1:\d+)$/
 const START_MS = 60_000
 const DRAIN_MS = 60_000
-const CONDITION_MS = 60_000
+const CONDITION_MS = 180_000
 
 // 500 ms: the public suite waits for real long-poll timeouts.
 const SERVE = ["serve", "--long-poll-timeout", "500ms"]

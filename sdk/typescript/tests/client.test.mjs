@@ -8,6 +8,7 @@ import { test } from "node:test"
 import { promisify } from "node:util"
 import { Headwater, HeadwaterError, writeAnswer } from "headwater-client"
 import { listen } from "../../scenarios/tests/proxy.mjs"
+import { holdTimers } from "./held-timers.mjs"
 import { command } from "./state-support.mjs"
 import {
   all,
@@ -43,6 +44,8 @@ test("a follower that is abandoned lets its process end", async () => {
 })
 
 test("more than 1,000 followers get their messages", async (t) => {
+  // A busy machine can delay a first event so long that the client would suspect the proxy.
+  holdTimers(t, (ms) => ms >= 5000 && ms < 20_000)
   const streams = await Promise.all(range(1010).map((n) => demo.stream(`many-${n}`).create()))
   const proxy = await proxyWithClient(t, server)
   const reads = streams.map((_, n) => messagesOf(proxy.client.stream(`/demo/many-${n}`).follow()))
