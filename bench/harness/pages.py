@@ -77,9 +77,13 @@ GUIDED = """## The profile-guided build
 
 `cargo install` makes a plain release build. `scripts/package` makes a
 [profile-guided build](install.md#optimised-build) instead, which takes much longer to compile.
-
-{table}
+{gains}
 """
+
+GAINS = """\
+In the {count} workloads that both have run, its speed-up over the plain build has a geometric mean
+of {mean}. It is highest in "{best}" ({highest}),
+and lowest in "{worst}" ({lowest})."""
 
 METHOD = """## Method
 
@@ -100,7 +104,7 @@ bench/run
 - For the ordinary requests, the client is `wrk`, with 64 connections unless the row says otherwise.
   It cannot send `HEAD` or a live read, so those rows have a slower client, and compare CPU time.
 - Every server has each write on disk before it responds.
-- A run with `--works` replaces the results of those workloads, and keeps all others.
+- `headwater-before` in a command is the previous release, whose results are not shown.
 """
 
 DETAILS = """# More benchmark results
@@ -200,18 +204,24 @@ def _comparison(results: Sequence[Result]) -> str:
 
 
 def _guided_build(results: Sequence[Result]) -> str:
-    rows = []
+    gains = {}
     for measured in results:
         work = WORKS[measured.work]
-        figure = work.figures[0]
-        if gains := [1 / lead for lead in measured.leads(GUIDED_BUILD, figure) if lead]:
-            values = (measured.figure(name, figure) for name in ("headwater", GUIDED_BUILD))
-            cells = map(number, (*values, middle(gains)))
-            rows.append(row(_title(work, figure), *cells, spread(gains)))
-    if not rows:
-        return GUIDED.format(table="These runs have not compared the two builds.")
-    headings = row("workload", "Headwater", "profile-guided", "its speed-up", "range")
-    return GUIDED.format(table="\n".join([headings, row("---", *["---:"] * 4), *rows]))
+        leads = measured.leads(GUIDED_BUILD, work.figures[0])
+        if gain := middle([1 / lead for lead in leads if lead]):
+            gains[work.title] = gain
+    if not gains:
+        return GUIDED.format(gains="These runs have not compared the two builds.")
+    worst, best = min(gains, key=gains.__getitem__), max(gains, key=gains.__getitem__)
+    summary = GAINS.format(
+        count=len(gains),
+        mean=number(geometric_mean(gains.values())),
+        best=best,
+        highest=number(gains[best]),
+        worst=worst,
+        lowest=number(gains[worst]),
+    )
+    return GUIDED.format(gains=summary)
 
 
 def _title(work: Work, figure: str) -> str:

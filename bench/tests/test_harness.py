@@ -169,11 +169,12 @@ class PageTest(unittest.TestCase):
         unnamed = replace(plain, setup=replace(SETUP, build=None))
         self.assertIn("are from an unnamed build", first_page(unnamed))
 
-    def test_the_profile_guided_build_has_a_table_of_its_own(self):
+    def test_the_profile_guided_build_is_compared_with_the_plain_one(self):
         values = {"headwater": 40, "headwater-pgo": 50}
         results = [measured("append-batch", values), measured("fan-out", values)]
-        self.assertIn("100: messages/s | 40 | 50 | 1.25 |", first_page(*results))
-        self.assertIn("p99 ms | 40 | 50 | 0.8 |", first_page(*results))
+        page = first_page(*results)
+        self.assertIn('of 1. It is highest in "Append 256 B in batches of 100" (1.25)', page)
+        self.assertIn('lowest in "Deliver to 1,000 SSE readers of one stream" (0.8)', page)
         self.assertNotIn("pgo", second_page(*results))
         self.assertIn("have not compared", first_page(measured("fan-out", {"headwater": 40})))
 
