@@ -1,11 +1,9 @@
 //! The identity of a stream, as opposed to its name (`protocol.md` §7.1).
 
-use std::borrow::Cow;
 use std::fmt;
 
 use crate::ids::{Incarnation, Revision, StreamId};
 use crate::invalid::{Invalid, code};
-use crate::wire::query::repeated;
 
 /// The query parameter that restricts a request to one incarnation.
 pub const PARAMETER: &str = "incarnation";
@@ -18,18 +16,6 @@ pub struct IncarnationText {
     pub salt: u64,
     /// The stream in that directory.
     pub incarnation: Incarnation,
-}
-
-/// The parameter `incarnation` of a query. Any text is valid except the empty one, which a client
-/// sends if it has lost the value.
-pub(crate) fn parameter(query: &str) -> Result<Option<Cow<'_, str>>, Invalid> {
-    let mut values = repeated(Some(query), PARAMETER);
-    let value = values.next().transpose()?;
-    if values.next().is_some() || value.as_deref() == Some("") {
-        let detail = "the parameter incarnation must be the Stream-Incarnation of one response";
-        return Err(Invalid::new(code::INVALID_QUERY, detail));
-    }
-    Ok(value)
 }
 
 /// The incarnation that `text` names in the data directory with this `salt`. Any other text except

@@ -15,8 +15,10 @@ use crate::position::{EventId, is_decimal};
 pub use crate::position::{OffsetToken, ReadStart};
 use crate::wire::path::has_only_whole_escapes;
 pub use search::Search;
+pub use stream::StreamQuery;
 
 mod search;
+mod stream;
 #[cfg(test)]
 mod tests;
 
@@ -66,20 +68,12 @@ pub struct ReadQuery {
 }
 
 impl ReadQuery {
-    /// Parses the text after `?`.
-    pub fn parse(raw: Option<&str>) -> Result<Self, Invalid> {
-        let names = [
-            "offset",
-            "record",
-            "tail_records",
-            "since",
-            "max_records",
-            "live",
-            "cursor",
-            "max_bytes",
-        ];
-        let [offset, record, tail_records, since, max_records, live, cursor, max_bytes] =
-            parameters(raw, names)?;
+    const NAMES: [&str; 8] =
+        ["offset", "record", "tail_records", "since", "max_records", "live", "cursor", "max_bytes"];
+
+    /// Parses the values of [`Self::NAMES`].
+    fn of(values: [Option<Cow<'_, str>>; 8]) -> Result<Self, Invalid> {
+        let [offset, record, tail_records, since, max_records, live, cursor, max_bytes] = values;
         let start = match (offset, record, tail_records, since) {
             (None, None, None, None) => None,
             (Some(offset), None, None, None) => {
@@ -177,24 +171,6 @@ impl StreamListingQuery {
         let search = Search::new(contains.as_deref(), attr.as_deref());
         Ok(Self { with_attributes: switch("attrs", attrs.as_deref())?, order, search })
     }
-}
-
-/// Whether a read asks for the times of its records: `times=true`.
-pub fn wants_times(raw: Option<&str>) -> Result<bool, Invalid> {
-    let [times] = parameters(raw, ["times"])?;
-    switch("times", times.as_deref())
-}
-
-/// Whether a read asks for each record with its number: `record_view=envelope`. Other values are
-/// ignored.
-pub fn wants_envelopes(raw: Option<&str>) -> bool {
-    first(raw, "record_view").is_some_and(|view| view == "envelope")
-}
-
-/// The `timeout_ms` of a long-poll. A malformed value is ignored, like a malformed `Prefer`. So is
-/// zero, which clients send for "not set", and which would make them poll without a pause.
-pub fn timeout_ms(raw: Option<&str>) -> Option<u64> {
-    decimal(&first(raw, "timeout_ms")?).filter(|ms| *ms > 0)
 }
 
 /// Whether a request for buckets asks for their sizes: `bytes=true`.
@@ -323,22 +299,6 @@ pub fn refuse_live(raw: Option<&str>) -> Result<(), Invalid> {
     }
 }
 
-/// Refuses the parameters by which CRDT clients of other servers address a presence channel.
-/// Ignoring them would apply the request to the document.
-pub fn refuse_presence(raw: Option<&str>) -> Result<(), Invalid> {
-    if ["ephemeral", "awareness"].iter().any(|name| repeated(raw, name).next().is_some()) {
-        let detail = "the parameters ephemeral and awareness are not supported: send presence to \
-            a separate stream, for example one with Stream-Retention: max-age=1m";
-        return Err(Invalid::new(code::INVALID_QUERY, detail));
-    }
-    Ok(())
-}
-
-/// Whether a read with this query waits for new data, if it is valid.
-pub fn is_live(raw: Option<&str>) -> bool {
-    first(raw, "live").is_some_and(|live| live != NOT_LIVE)
-}
-
 /// The decoded value of the first parameter with this name. `None` if it cannot be decoded.
 #[inline]
 pub fn first<'a>(raw: Option<&'a str>, name: &str) -> Option<Cow<'a, str>> {
@@ -404,19 +364,43 @@ pub(crate) fn parameters<'a, const N: usize>(
     raw: Option<&'a str>,
     known: [&str; N],
 ) -> Result<[Option<Cow<'a, str>>; N], Invalid> {
-    let mut values = [const { None }; N];
+    let mut parameters = Parameters::new(known);
     for (name, value) in pairs(raw) {
-        let (name, value) = (decode(name)?, decode(value)?);
-        let Some(index) = known.iter().position(|known| known.as_bytes() == &*name) else {
-            continue;
-        };
-        let name = known[index];
-        if values[index].replace(text(name, value)?).is_some() {
-            let detail = format!("the parameter {name} must not be repeated");
-            return Err(Invalid::new(code::INVALID_QUERY, detail));
+        parameters.add(&decode(name), value);
+    }
+    parameters.values
+}
+
+/// Collects the values of the `known` parameters, or else the first fault of the query.
+struct Parameters<'a, 'k, const N: usize> {
+    known: [&'k str; N],
+    values: Result<[Option<Cow<'a, str>>; N], Invalid>,
+}
+
+impl<'a, 'k, const N: usize> Parameters<'a, 'k, N> {
+    fn new(known: [&'k str; N]) -> Self {
+        Self { known, values: Ok([const { None }; N]) }
+    }
+
+    /// Adds a parameter whose name is decoded already.
+    fn add(&mut self, name: &Result<Cow<'_, [u8]>, Invalid>, value: &'a str) {
+        let Ok(values) = &mut self.values else { return };
+        let added = name.as_ref().map_err(Invalid::clone).and_then(|name| {
+            let value = decode(value)?;
+            let Some(index) = self.known.iter().position(|it| it.as_bytes() == &**name) else {
+                return Ok(());
+            };
+            let name = self.known[index];
+            if values[index].replace(text(name, value)?).is_some() {
+                let detail = format!("the parameter {name} must not be repeated");
+                return Err(Invalid::new(code::INVALID_QUERY, detail));
+            }
+            Ok(())
+        });
+        if let Err(invalid) = added {
+            self.values = Err(invalid);
         }
     }
-    Ok(values)
 }
 
 #[inline]

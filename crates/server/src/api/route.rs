@@ -182,7 +182,7 @@ impl Route {
     pub(crate) fn is_live(&self, head: &Head) -> bool {
         match self.name {
             RouteName::Read | RouteName::Changes | RouteName::MultiRead => {
-                head.method != Method::HEAD && head.has_live_query()
+                head.method != Method::HEAD && head.query().is_live
             }
             name => matches!(name, RouteName::Claim | RouteName::ClaimPools),
         }

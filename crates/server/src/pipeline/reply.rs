@@ -6,7 +6,7 @@ use std::time::Duration;
 use headwater_core::wire::path;
 use headwater_core::wire::problem::Effect;
 use headwater_engine::EngineError;
-use http::{HeaderValue, Method, StatusCode, header};
+use http::{Method, StatusCode, header};
 use http_body::Body as _;
 use tokio::time::Instant;
 
@@ -204,8 +204,7 @@ impl App {
         tracing::error!(request_id, "a request handler panicked");
         let mut reply = self.refuse_without_head(Failure::panicked(), Some(request_id));
         if self.config.cors.is_open() {
-            let any = HeaderValue::from_static("*");
-            reply.headers_mut().insert(header::ACCESS_CONTROL_ALLOW_ORIGIN, any);
+            reply.headers_mut().insert(header::ACCESS_CONTROL_ALLOW_ORIGIN, respond::ANY);
         }
         // It is unknown how much of the request was read.
         reply.headers_mut().insert(header::CONNECTION, CLOSE);

@@ -16,7 +16,7 @@ use headwater_core::wire::headers::{
 };
 use headwater_core::wire::path::{self, PathError, Target};
 use headwater_core::wire::query::{
-    LISTING_LIMIT_MAX, ListingQuery, OffsetToken, ReadQuery, ReadStart, boundary_record,
+    LISTING_LIMIT_MAX, ListingQuery, OffsetToken, ReadStart, StreamQuery, boundary_record,
     near_offset, refuse_live,
 };
 use headwater_core::wire::range::ByteRange;
@@ -132,7 +132,7 @@ fn address(raw: &str) {
 }
 
 fn query(raw: Option<&str>) {
-    match ReadQuery::parse(raw) {
+    match StreamQuery::parse(raw.unwrap_or_default()).read {
         Err(invalid) => refused(&invalid),
         Ok(query) => {
             assert!(query.max_records != Some(0) && query.max_bytes != Some(0));

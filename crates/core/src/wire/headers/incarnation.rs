@@ -1,19 +1,17 @@
 //! The incarnation that a request names (`protocol.md` §7.1).
 
-use std::borrow::Cow;
-
 use http::HeaderMap;
 
 use super::{Fields, STREAM_INCARNATION, rare};
 use crate::invalid::{Invalid, code};
-use crate::wire::incarnation::parameter;
+use crate::wire::query::StreamQuery;
 
 /// The text of the parameter `incarnation`, of `Stream-Incarnation`, or of both.
 pub fn requested_incarnation<'a>(
-    query: Option<&'a str>,
+    query: &'a StreamQuery,
     headers: &'a HeaderMap,
-) -> Result<Option<Cow<'a, str>>, Invalid> {
-    let parameter = query.map(parameter).transpose()?.flatten();
+) -> Result<Option<&'a str>, Invalid> {
+    let parameter = query.incarnation.as_ref().map_err(Invalid::clone)?.as_deref();
     if rare(headers, &STREAM_INCARNATION).is_none() {
         return Ok(parameter);
     }
@@ -25,5 +23,5 @@ pub fn requested_incarnation<'a>(
         let detail = "the header stream-incarnation must not differ from the parameter incarnation";
         return Err(Invalid::new(code::INVALID_HEADER, detail));
     }
-    Ok(Some(header.into()))
+    Ok(Some(header))
 }

@@ -4,7 +4,7 @@ use super::*;
 use crate::ids::Offset;
 
 fn read(raw: &str) -> Result<ReadQuery, Invalid> {
-    ReadQuery::parse(Some(raw))
+    StreamQuery::parse(raw).read
 }
 
 fn at(offset: u64) -> OffsetToken {
@@ -80,7 +80,7 @@ fn malformed_offsets_are_refused() {
 
 #[test]
 fn a_query_without_known_parameters_reads_from_the_beginning() {
-    assert_eq!(ReadQuery::parse(None), Ok(ReadQuery::default()));
+    assert_eq!(StreamQuery::empty(), &StreamQuery::parse(""));
     for raw in ["", "&", "=", "foo=bar&foo=bar", "Offset=5", "offsets=5", "utm=%C3%A9&x=%FF"] {
         assert_eq!(read(raw), Ok(ReadQuery::default()), "{raw}");
     }
@@ -234,7 +234,7 @@ fn live_false_is_like_no_live() {
     assert_eq!(read("live=false"), read(""));
     assert_eq!(read("offset=0&live=false"), read("offset=0"));
     assert!(read("offset=0&live=false&live=sse").is_err());
-    assert!(!is_live(Some("offset=0&live=f%61lse")));
+    assert!(!StreamQuery::parse("offset=0&live=f%61lse").is_live);
 }
 
 #[test]
@@ -246,7 +246,40 @@ fn a_bootstrap_refuses_the_live_parameter() {
     }
 }
 
+#[test]
+fn a_malformed_parameter_spoils_only_its_own_part() {
+    let query = StreamQuery::parse("offset=%&times=true&incarnation=a%2Db&timeout_ms=7");
+    assert!(query.read.is_err());
+    assert_eq!((query.wants_times, query.timeout_ms), (Ok(true), Some(7)));
+    assert_eq!(query.incarnation, Ok(Some("a-b".into())));
+
+    let query = StreamQuery::parse("offset=0&times=yes&incarnation=&timeout_ms=0&awareness");
+    assert_eq!((&query.read, query.timeout_ms), (&read("offset=0"), None));
+    assert!(query.wants_times.is_err() && query.incarnation.is_err());
+    assert!(query.refuse_presence().is_err());
+}
+
 proptest! {
+    #[test]
+    fn one_pass_finds_what_a_search_for_each_name_finds(
+        raw in "((liv%65|live|record_view|timeout_ms|incarnation|ephemeral|x%)\
+            (=(sse|false|envelop%65|0|12|%FF|%|))?&){0,5}",
+    ) {
+        let (query, raw) = (StreamQuery::parse(&raw), Some(raw.as_str()));
+        prop_assert_eq!(query.is_live, first(raw, "live").is_some_and(|it| it != "false"));
+        let view = first(raw, "record_view");
+        prop_assert_eq!(query.wants_envelopes, view.is_some_and(|it| it == "envelope"));
+        let has_timeout = first(raw, "timeout_ms").is_some_and(|it| it == "12");
+        prop_assert_eq!(query.timeout_ms, has_timeout.then_some(12));
+        prop_assert_eq!(query.refuse_presence().is_err(), repeated(raw, "ephemeral").count() > 0);
+        let expected = match &repeated(raw, "incarnation").collect::<Vec<_>>()[..] {
+            [] => Some(None),
+            [Ok(only)] if !only.is_empty() => Some(Some(only.to_string())),
+            _ => None,
+        };
+        prop_assert_eq!(query.incarnation.ok(), expected);
+    }
+
     #[test]
     fn parsing_an_arbitrary_query_never_panics(
         raw in ".*", pairs in "((offset|record|limit|live)=[%0-9a-z+]{0,4}&){0,3}",

@@ -30,7 +30,7 @@ use headwater_core::values::WaitsFor;
 use headwater_core::wire::headers::{Fields, STREAM_EXPECTED_OFFSET};
 use headwater_core::wire::limits;
 use headwater_core::wire::multi::parse_append;
-use headwater_core::wire::query::{OffsetToken, ReadQuery};
+use headwater_core::wire::query::{OffsetToken, StreamQuery};
 use http::{HeaderMap, HeaderValue, header};
 
 use super::split;
@@ -452,7 +452,7 @@ impl Session {
         };
         let asked = ["offset", "record", "tail_records"];
         let asked = asked.iter().filter_map(|key| Some(format!("{key}={}", words.take(key)?)));
-        let query = ReadQuery::parse(Some(&asked.collect::<Vec<_>>().join("&"))).unwrap();
+        let query = StreamQuery::parse(&asked.collect::<Vec<_>>().join("&")).read.unwrap();
         let start = match metadata.start(query.start.as_ref()) {
             Ok(start) => start,
             Err(refusal) => return self.refuse(&refusal),

@@ -10,7 +10,7 @@ use headwater_core::ids::Boundary;
 use headwater_core::stream::read::{Beyond, Start, StreamMetadata};
 use headwater_core::wire::cursor;
 use headwater_core::wire::headers::{self as h, Fields};
-use headwater_core::wire::query::{OffsetToken, ReadQuery, ReadStart, timeout_ms};
+use headwater_core::wire::query::{OffsetToken, ReadQuery, ReadStart};
 use headwater_os::random;
 use http::{StatusCode, header};
 use tokio::sync::watch;
@@ -229,7 +229,7 @@ pub(crate) struct Wait {
 impl Wait {
     /// The shortest of three times applies: the server's, `timeout_ms`, and that in `Prefer`.
     pub(crate) fn begin(config: &Config, head: &Head) -> Self {
-        let requested = timeout_ms(head.uri.query()).map_or(Duration::MAX, Duration::from_millis);
+        let requested = head.query().timeout_ms.map_or(Duration::MAX, Duration::from_millis);
         let longest = config.long_poll_timeout.min(requested);
         let preferred = Fields::of(&head.headers).wait().map(Duration::from_secs);
         let preferred = preferred.filter(|wait| *wait <= longest);

@@ -17,7 +17,7 @@ use futures_util::{StreamExt as _, stream};
 use headwater_core::ids::BucketId;
 use headwater_core::wire::headers::Fields;
 use headwater_core::wire::multi::{StreamRead, live, parse_read};
-use headwater_core::wire::query::{Live, wants_times};
+use headwater_core::wire::query::Live;
 use headwater_core::wire::sse::RETRY;
 use http::StatusCode;
 use tokio::time::Instant;
@@ -52,7 +52,7 @@ const KEEP_ALIVE: &[u8] = b"event: streams\ndata:{\"streams\":[]}\n\n";
 pub(crate) async fn read(engine: &EngineHandle, call: Call<'_>, bucket: BucketId) -> HandlerResult {
     let Call { app, head, body } = call;
     let live = live(head.uri.query())?;
-    let with_times = wants_times(head.uri.query())?;
+    let with_times = head.query().wants_times.clone()?;
     engine.require_storage(|| with_times)?;
     check_encoding(Fields::of(&head.headers))?;
     let kind = if live == Some(Live::Sse) { LiveKind::Sse } else { LiveKind::LongPoll };

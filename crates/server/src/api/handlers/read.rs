@@ -36,7 +36,7 @@ pub(crate) async fn read(
 ) -> HandlerResult {
     for _ in 0..ATTEMPTS_MAX {
         let mut metadata = stream_ref.check(engine.lookup_for_read(&stream_ref.name).await??)?;
-        let mut query = ReadQuery::parse(head.uri.query())?;
+        let mut query = head.query().read.clone()?;
         engine.require_storage(|| needs_storage(&app.config, head, &metadata, &query))?;
         if let Some(ReadStart::Since(_)) = query.start {
             // The search needs the exact time of the last write.
@@ -199,7 +199,7 @@ fn needs_storage(
     let is_page = query.live != Some(Live::Sse) && query.max_records.is_none();
     (is_page && unread.min(query.page_bytes(config.read_page_bytes)) > SMALL_PAGE_BYTES)
         || matches!(query.start, Some(ReadStart::Since(_)))
-        || query::wants_times(head.uri.query()) != Ok(false)
+        || head.query().wants_times != Ok(false)
 }
 
 /// Finds the position of a `Last-Event-ID` in the stream.

@@ -19,7 +19,7 @@ use headwater_core::ids::{Boundary, Offset, Record};
 use headwater_core::stream::read::{Beyond, Start, StreamMetadata};
 use headwater_core::wire::cursor;
 use headwater_core::wire::headers as h;
-use headwater_core::wire::query::{OffsetToken, ReadQuery, wants_envelopes};
+use headwater_core::wire::query::{OffsetToken, ReadQuery};
 use headwater_core::wire::sse::{self, Control, Ids, LOOK_BACK_BYTES, TextEvents};
 use headwater_os::random;
 use http::{HeaderName, HeaderValue, StatusCode, header};
@@ -136,7 +136,7 @@ pub(crate) async fn read(
 }
 
 fn view(config: &Config, head: &Head, metadata: &StreamMetadata) -> View {
-    if metadata.is_json() && wants_envelopes(head.uri.query()) {
+    if metadata.is_json() && head.query().wants_envelopes {
         View::Envelope
     } else if has_state_offsets(config, head, metadata) {
         View::StateOffsets

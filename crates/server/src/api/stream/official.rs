@@ -4,14 +4,15 @@
 use headwater_core::stream::read::StreamMetadata;
 use headwater_core::wire::accept::Representation;
 use headwater_core::wire::headers::Fields;
-use headwater_core::wire::query;
 
 use crate::config::Config;
 use crate::http::Head;
 
 /// Whether a catch-up read goes up to the tail, and not to the size of a page.
 pub(crate) fn is_whole(config: &Config, head: &Head) -> bool {
-    config.whole_reads && is_plain(head) && query::first(head.uri.query(), "max_bytes").is_none()
+    config.whole_reads
+        && is_plain(head)
+        && head.query().read.as_ref().is_ok_and(|read| read.max_bytes.is_none())
 }
 
 /// Whether the events of the State Protocol get their offsets. They do only under `/v1/stream`.
@@ -26,6 +27,6 @@ pub(crate) fn has_state_offsets(config: &Config, head: &Head, metadata: &StreamM
 /// records. The client packages and the commands rely on those for exact bytes in pages.
 fn is_plain(head: &Head) -> bool {
     Fields::of(&head.headers).representation() == Representation::Array
-        && !query::wants_envelopes(head.uri.query())
-        && query::first(head.uri.query(), "max_records").is_none()
+        && !head.query().wants_envelopes
+        && head.query().read.as_ref().is_ok_and(|read| read.max_records.is_none())
 }

@@ -8,7 +8,7 @@ use headwater_core::wire::accept::Representation;
 use headwater_core::wire::coding::Coding;
 use headwater_core::wire::etag::{ETag, ReadIdentity};
 use headwater_core::wire::headers::{self as h, Fields};
-use headwater_core::wire::query::{ReadQuery, ReadStart, wants_envelopes, wants_times};
+use headwater_core::wire::query::{ReadQuery, ReadStart};
 use http::{HeaderMap, HeaderValue, StatusCode, header};
 
 use super::metadata::stream_headers;
@@ -231,7 +231,7 @@ impl Read {
             return Ok(page_response(body, coding, len));
         }
         let has_records = matches!(form, Form::Records { .. });
-        let with_times = has_records && wants_times(head.uri.query())?;
+        let with_times = has_records && head.query().wants_times.clone()?;
         let allows_sendfile = compressor.is_none() && head.allows_sendfile;
         let options = BodyOptions { form, with_times, allows_sendfile };
         let mut body = engine.page_body(&app.budgets, metadata, page, options).await?;
@@ -314,7 +314,7 @@ enum ConditionalResult {
 
 /// The requested format, if the stream has it.
 pub(crate) fn representation(head: &Head, metadata: &StreamMetadata) -> Representation {
-    if metadata.is_json() && wants_envelopes(head.uri.query()) {
+    if metadata.is_json() && head.query().wants_envelopes {
         return Representation::RecordNdjson;
     }
     let asked = Fields::of(&head.headers).representation();

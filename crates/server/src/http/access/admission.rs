@@ -335,10 +335,10 @@ pub(crate) fn principal(head: &Head) -> Option<&Principal> {
 /// Adds to the `path` of a resource of the request's stream what the client needs to follow it: the
 /// token of a signed link, and the incarnation. The request has passed the checks of both.
 pub(crate) fn with_access_of(head: &Head, path: String) -> String {
-    let query = head.uri.query();
-    let token = link::of_query(query).filter(|_| principal(head).is_some_and(Principal::is_link));
-    let named = headers::requested_incarnation(query, &head.headers).ok().flatten();
-    let parameters = [(link::PARAMETER, token), (incarnation::PARAMETER, named)];
+    let is_link = principal(head).is_some_and(Principal::is_link);
+    let token = link::of_query(head.uri.query()).filter(|_| is_link);
+    let named = headers::requested_incarnation(head.query(), &head.headers).ok().flatten();
+    let parameters = [(link::PARAMETER, token.as_deref()), (incarnation::PARAMETER, named)];
     let present = parameters.into_iter().filter_map(|(name, value)| Some((name, value?)));
     present
         .zip(['?', '&'])

@@ -28,13 +28,12 @@ impl Access {
         let (status, headers) = (reply.status(), reply.headers_mut());
         let origin = origin_of(head);
         let allowed = match (self.decision(head, origin), origin) {
-            (OriginDecision::Any, _) => HeaderValue::from_static("*"),
+            (OriginDecision::Any, _) => respond::ANY,
             (OriginDecision::This { named }, Some(origin)) => {
                 headers.append(header::VARY, ORIGIN);
                 // Only origins that a rule names may send cookies or client certificates.
                 if named {
-                    let credentials = HeaderValue::from_static("true");
-                    headers.insert(header::ACCESS_CONTROL_ALLOW_CREDENTIALS, credentials);
+                    headers.insert(header::ACCESS_CONTROL_ALLOW_CREDENTIALS, respond::TRUE);
                 }
                 origin.clone()
             }

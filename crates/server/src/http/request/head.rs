@@ -5,7 +5,8 @@ use std::ops::{Deref, DerefMut};
 use headwater_core::ids::BucketId;
 use headwater_core::wire::headers::Fields;
 use headwater_core::wire::path::{self, PathError, Target};
-use headwater_core::wire::{pools, query};
+use headwater_core::wire::pools;
+use headwater_core::wire::query::StreamQuery;
 use http::request::Parts;
 use http::{HeaderValue, Method, StatusCode, Uri, Version, header};
 
@@ -16,7 +17,7 @@ use crate::http::response::respond::Failure;
 pub(crate) struct Head {
     parts: Parts,
     target: Result<Target, Box<PathError>>,
-    has_live_query: bool,
+    query: Option<Box<StreamQuery>>,
     /// Whether its connection is unencrypted, and can be reused after a response from files.
     pub(crate) allows_sendfile: bool,
 }
@@ -25,18 +26,19 @@ impl Head {
     #[inline]
     pub(crate) fn new(parts: Parts) -> Self {
         let target = path::parse(parts.uri.path()).map_err(Box::new);
-        let has_live_query = query::is_live(parts.uri.query());
-        Self { parts, target, has_live_query, allows_sendfile: false }
+        let query = parts.uri.query().map(|raw| Box::new(StreamQuery::parse(raw)));
+        Self { parts, target, query, allows_sendfile: false }
     }
 
-    /// Whether the query asks to wait for new data. The route may ignore that.
-    pub(crate) fn has_live_query(&self) -> bool {
-        self.has_live_query
+    /// The parameters that requests on streams have. The route may ignore them.
+    #[inline]
+    pub(crate) fn query(&self) -> &StreamQuery {
+        self.query.as_deref().unwrap_or(StreamQuery::empty())
     }
 
     /// Whether this is a read that waits for new data, if it is valid.
     pub(crate) fn is_live_read(&self) -> bool {
-        self.has_live_query
+        self.query().is_live
             && (self.method == Method::GET || is_multi_read(&self.method, &self.uri))
     }
 

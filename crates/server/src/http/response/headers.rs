@@ -18,6 +18,7 @@ const SHORT_VALUE_BYTES: usize = 64;
 const ZERO: HeaderValue = HeaderValue::from_static("0");
 
 pub(crate) const TRUE: HeaderValue = HeaderValue::from_static("true");
+pub(crate) const ANY: HeaderValue = HeaderValue::from_static("*");
 pub(crate) const CLOSE: HeaderValue = HeaderValue::from_static("close");
 pub(crate) const SANDBOX: HeaderValue = HeaderValue::from_static("sandbox");
 /// The `WWW-Authenticate` for a credential that is not valid.
@@ -111,8 +112,8 @@ pub(crate) fn sandbox(headers: &mut HeaderMap) {
 /// Sets the headers of all responses (`protocol.md` §2.2).
 pub(crate) fn common(headers: &mut HeaderMap) {
     const CORP: HeaderName = HeaderName::from_static("cross-origin-resource-policy");
-    headers.insert(header::X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff"));
-    headers.insert(CORP, HeaderValue::from_static("cross-origin"));
+    headers.insert(header::X_CONTENT_TYPE_OPTIONS, const { HeaderValue::from_static("nosniff") });
+    headers.insert(CORP, const { HeaderValue::from_static("cross-origin") });
 }
 
 /// Adds the name of a request header to `Vary`.
@@ -150,7 +151,7 @@ pub(crate) fn expose(status: StatusCode, headers: &mut HeaderMap) {
     let short = match (is_frequent, headers.contains_key(header::ACCESS_CONTROL_ALLOW_CREDENTIALS))
     {
         (false, _) => None,
-        (true, false) => Some(HeaderValue::from_static("*")),
+        (true, false) => Some(ANY),
         (true, true) => exposed_among(headers),
     };
     let list = short.unwrap_or_else(|| cors::EXPOSE_HEADERS.clone());

@@ -7,9 +7,9 @@ use serde::Serialize;
 use super::body::Body;
 pub(crate) use super::failure::{Failure, Summary, is_limit};
 pub(crate) use super::headers::{
-    CLOSE, INVALID_TOKEN, NO_CACHE, NO_STORE, SANDBOX, TRUE, add_vary, allow, common, content_type,
-    expose, incarnation, insert, insert_bytes, insert_number, insert_text, keep_private,
-    next_offset, sandbox, snapshot,
+    ANY, CLOSE, INVALID_TOKEN, NO_CACHE, NO_STORE, SANDBOX, TRUE, add_vary, allow, common,
+    content_type, expose, incarnation, insert, insert_bytes, insert_number, insert_text,
+    keep_private, next_offset, sandbox, snapshot,
 };
 use super::spare_headers;
 
@@ -30,7 +30,8 @@ pub(crate) fn status(status: StatusCode) -> Reply {
     reply
 }
 
-/// A response to a read of a stream, with room for its many headers.
+/// A response to a read of a stream, with room for its many headers. The fixed ones are constants,
+/// and to insert them into a reused map takes fewer instructions than to clone a prepared one.
 #[inline]
 pub(crate) fn to_read(status: StatusCode, body: Body) -> Reply {
     let mut reply = Response::new(body);

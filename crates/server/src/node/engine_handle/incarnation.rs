@@ -7,9 +7,9 @@ use headwater_core::refusal::Refusal;
 use headwater_core::stream::condition::check_any_revision;
 use headwater_core::stream::read::StreamMetadata;
 use headwater_core::wire::etag::StateTag;
+use headwater_core::wire::headers as h;
 use headwater_core::wire::incarnation::{self, IncarnationText};
 use headwater_core::wire::path::{self, Resource, Target};
-use headwater_core::wire::{headers as h, query};
 use http::{HeaderMap, HeaderValue, StatusCode, header};
 use serde::Serialize;
 
@@ -30,17 +30,15 @@ impl EngineHandle {
         name: &StreamName,
         head: &Head,
     ) -> Result<Option<Incarnation>, Refusal> {
-        let query = head.uri.query();
-        if query.is_some() {
-            query::refuse_presence(query)?;
-        }
+        let query = head.query();
+        query.refuse_presence()?;
         let Some(text) = h::requested_incarnation(query, &head.headers)? else { return Ok(None) };
-        let parse = || incarnation::parse(&text, self.salt());
+        let parse = || incarnation::parse(text, self.salt());
         let Via::Local(local) = &self.0 else { return Ok(Some(parse()?)) };
         let live = local.engine.peek(name).filter(|it| !it.is_deleted);
         let present = live.ok_or(Refusal::StreamReplaced)?.incarnation();
         // The comparison is faster than parsing.
-        let named = Some(if self.incarnation(present).matches(&text) { present } else { parse()? });
+        let named = Some(if self.incarnation(present).matches(text) { present } else { parse()? });
         check_any_revision(named, present).map(|()| named)
     }
 
