@@ -104,7 +104,7 @@ bench/run
 - For the ordinary requests, the client is `wrk`, with 64 connections unless the row says otherwise.
   It cannot send `HEAD` or a live read, so those rows have a slower client, and compare CPU time.
 - Every server has each write on disk before it responds.
-- `headwater-before` in a command is the previous release, whose results are not shown.
+- The server "before" in a command is an earlier version, whose results are not shown.
 """
 
 DETAILS = """# More benchmark results
