@@ -145,8 +145,10 @@ export function affectedSteps(steps, changed, sources) {
       return { files: changed.filter((file) => QUICK_PARTS[step.name].test(file)), readers: [] }
     }
     if (step.group === "release") {
-      // These are too slow for each change, so only their own tests and scripts select them.
-      return { files: changed.filter((file) => isOwn(step, file)), readers: [] }
+      // These are too slow for each change, so the inputs of what they need do not select them.
+      const listed = INPUTS[step.name] ?? []
+      const files = changed.filter((file) => isOwn(step, file) || isAmong(file, listed))
+      return { files, readers: [] }
     }
     return {
       files: changed.filter((file) => reads(step, file) || uses(step, file)),

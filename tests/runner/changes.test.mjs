@@ -138,7 +138,9 @@ test("the table of inputs names only steps and files that exist", () => {
   }
 })
 
-test("a step of the group release is selected by its own tests and scripts", () => {
+test("a step of the group release is selected by its tests, and by what only it tests", () => {
+  assertSelects("deploy/headwater-backup.service", ["engines", "packages"], ["acme"])
+  assertSelects("examples/orders/page.ts", ["other_examples"], ["engines", "wallet"])
   assertSelects("tests/acme/test_new.py", ["acme"], ["proxies", "tls"])
   assertSelects("scripts/check-macos", ["macos"], ["acme"])
   assertSelects("crates/server/src/run.rs", ["cluster"], ["acme", "macos", "engines"])

@@ -112,6 +112,13 @@ export const INPUTS = {
 
   site: ["scripts/site", "docs/", /\.md$/],
   docs: [...CLUSTERS, ...DEPLOYMENTS, "tests/browsers/", "tests/import/", EXAMPLES, BUILT_CONSOLE],
+
+  // The group `release` lists only the files that no other step tests in full.
+  engines: [/^deploy\/(?!npm\/|clusters\/)/],
+  packages: ["deploy/debian/", "deploy/npm/", "deploy/headwater"],
+  alerts: ["crates/cli/assets/alerts.yml"],
+  other_examples: ["examples/editor/", "examples/orders/"],
+  wallet: ["examples/wallet/"],
 }
 
 /** Each step depends on these, although the commands of only a few name them. */
