@@ -238,6 +238,26 @@ def test_queued_messages_that_are_refused_at_the_exit_are_logged(program, patch)
     assert "1 queued messages may be missing" in ended(process)[1]
 
 
+def test_a_refusal_during_another_exit_handler_is_logged_once(program):
+    process = program("""
+        import eventlet; eventlet.monkey_patch()
+        import atexit, time, weakref
+        from headwater_client._blocking.threads import threads
+
+        writer = stream.writer()
+
+        @atexit.register
+        def write():
+            writer.append(1)
+            while threads().exit_guard._writers:
+                time.sleep(0.01)
+
+        # The exit handler of `weakref` then runs before `write`.
+        atexit.register(weakref.finalize._exitfunc)
+    """)
+    assert ended(process)[1].count("1 queued messages may be missing") == 1
+
+
 @pytest.mark.parametrize(
     "start", ["atexit.register(write)", "threading.Thread(target=write_after_main).start()"]
 )

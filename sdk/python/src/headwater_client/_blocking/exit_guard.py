@@ -7,6 +7,7 @@ import time
 from contextlib import suppress
 
 from .._errors import log
+from .._write.losses import report_losses
 from .patching import green_library, start_thread
 
 IDLE_SECONDS = 10.0
@@ -46,6 +47,7 @@ class ExitGuard:
         self.is_exiting = True
         while self._writers and self._has_time():
             time.sleep(CHECK_SECONDS)
+        report_losses()
 
     def _guard(self) -> None:
         # Under gevent the thread would be a greenlet, which `gevent.wait()` would wait for. The

@@ -2,8 +2,6 @@
 
 import asyncio
 import math
-import sys
-import weakref
 from _thread import RLock
 from collections.abc import Callable
 from contextlib import suppress
@@ -20,6 +18,7 @@ from .._scheduler import GRACE_SECONDS, Signal
 from .._session import Session
 from .append import Append
 from .duplicates import end_of_duplicate, repeats_earlier_writer
+from .losses import Loss
 from .producers import Producer
 from .shared_appends import store
 
@@ -68,7 +67,7 @@ class Outbox:
         self._is_sending = False
         # Where the last task that sends was to start.
         self._loop: asyncio.AbstractEventLoop | None = None
-        self._report: weakref.finalize[..., Outbox] | None = None
+        self._loss: Loss | None = None
         self._empty()
 
     @property
@@ -116,8 +115,8 @@ class Outbox:
         """Stops sending, for an owner that reports failures itself."""
         remove_writer(self._address.lease, self)
         self.error = self.error or Cancelled("the writer has ended")
-        if self._report:
-            self._report.detach()
+        if self._loss:
+            self._loss.dismiss()
         if self._task:
             self._task.cancel()
 
@@ -143,8 +142,8 @@ class Outbox:
             # A late patch of eventlet has replaced it by one that only works within a thread.
             self._lock = RLock()
         if self.error:
-            if self._report:
-                self._report.detach()
+            if self._loss:
+                self._loss.dismiss()
             remove_writer(self._address.lease, self)
             raise self.error
         if self.session.is_closed:
@@ -288,15 +287,11 @@ class Outbox:
 
     def _fail(self, error: Exception) -> None:
         if not self.error and (lost := len(self._unsent)):
-            # It is logged when the writer or the program ends, unless a call has raised it.
             text = f"{lost} queued messages may be missing in {self._address.path}: {error}"
             if isinstance(error, ClientClosed) or self.session.runtime.is_exiting():
                 log.error("%s", text)
             else:
-                self._report = weakref.finalize(self, log.error, "%s", text)
-                if multiprocessing := sys.modules.get("multiprocessing.util"):
-                    # Its processes end without `atexit`.
-                    multiprocessing.Finalize(self, self._report, exitpriority=0)
+                self._loss = Loss(self, text)
         self.error, self._append = self.error or error, None
         self.session.runtime.end_writing(self)
         self._changed.notify()
