@@ -74,7 +74,11 @@ test("each stream stops exactly at its bad job, and skips let all others through
     (await (await client.request("/-/subscriptions/demo/jobs")).json()).streams
 
   const service = new Service()
+  const agents = new Set()
   const serviceUrl = await listen(t, async (request, response) => {
+    // A worker that is still starting has no handler for SIGTERM, so the other one waits for it.
+    agents.add(request.headers["user-agent"])
+    await until(() => agents.size === WORKERS.length)
     const jobs = await json(request).catch(() => [])
     const [status, body] = service.take(request.url.slice(1), jobs)
     response.writeHead(status).end(body)
