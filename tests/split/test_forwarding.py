@@ -241,6 +241,8 @@ class AfterASplit(ForwardingTest):
         subscription = f"/-/subscriptions/acme/{name}"
         self.create(node, f"/acme/wakes-{name}")
         wanted = {"type": "pull-wake", "pattern": name, "wake_stream": f"wakes-{name}"}
+        # An expired lease would append another wake, while a later check counts the bytes.
+        wanted["lease_ttl_ms"] = 600_000
         self.expect(201, node, "PUT", subscription, wanted, key=self.key)
         self.expect(204, node, "POST", f"/acme/{name}", 1, key=self.key)
         claim = (node, "POST", f"{subscription}/claim", {"worker": "one"})
