@@ -2,7 +2,7 @@
 
 import assert from "node:assert/strict"
 import { MASKED, redact, SECRET } from "../../../tests/support/redact.mjs"
-import { ROOT_KEY, range, receives, until } from "./context.mjs"
+import { PATIENT, ROOT_KEY, range, receives, until } from "./context.mjs"
 import { finish, messagesOf, POOL, PULLED, pendingJobs } from "./jobs.mjs"
 import { afterServer, drop, pass } from "./proxy.mjs"
 
@@ -97,7 +97,7 @@ export default {
   },
 
   async "appends that wait behind another one keep their order"(context) {
-    const [call, path] = [await context.client(), await withSecret(context)]
+    const [call, path] = [await context.client(PATIENT), await withSecret(context)]
     const held = new Promise((resolve) => context.proxy.inject(/^POST/, resolve))
     const first = call("append", { path, messages: ["first"] })
     const exchange = await held

@@ -65,36 +65,32 @@ const driver = startDriver(process.env.DRIVER, newCertificate())
 const shared = await newServer()
 after(() => Promise.all([driver.stop(), shared.stop()]))
 
-/** Each group has the driver to itself, after the other scenarios. */
-const GROUPS = {
-  // These keep the driver busy, on a slow machine for more than a minute.
-  "heavy load": /^ordering: 10,000 appends/,
-  // This one has to tell a wait of 250 ms from the delays that others would cause.
-  "short waits": /^appending: appends wait briefly/,
-}
+/**
+ * Each of these has the driver to itself, after the other scenarios. The first kind keeps it busy,
+ * and the second has to tell a wait of 250 ms from the delays that others would cause.
+ */
+const ALONE = /^(ordering: 10,000 appends|appending: appends wait briefly)/
 
-const suites = new Map([[CLIENT, []]])
-for (const [topic, scenarios] of Object.entries(topics)) {
-  for (const [name, scenario] of Object.entries(scenarios)) {
-    const title = `${topic}: ${name}`
-    if (!selected.test(title)) continue
-    const group = Object.keys(GROUPS).find((group) => GROUPS[group].test(title))
-    const suite = group ? `${CLIENT}, ${group}` : CLIENT
-    suites.set(suite, [...(suites.get(suite) ?? []), [title, scenario]])
-  }
-}
+const chosen = Object.entries(topics)
+  .flatMap(([topic, scenarios]) =>
+    Object.entries(scenarios).map(([name, scenario]) => [`${topic}: ${name}`, scenario]),
+  )
+  .filter(([title]) => selected.test(title))
 
-for (const [suite, scenarios] of suites) {
-  // Each further scenario delays the others, and a client long-polls if its first event takes 5 s.
-  // The console has one page.
-  describe(suite, { concurrency: CLIENT === "console" ? 1 : 5 }, () => {
-    for (const [title, scenario] of scenarios) {
-      test(title, { timeout: 300_000 }, async (t) => {
-        const server = title.includes("kill -9") ? await newServer() : shared
-        const context = await newContext(t, driver, server)
-        if (server !== shared) t.after(() => server.kill())
-        await scenario(context)
-      })
-    }
+function register([title, scenario]) {
+  test(title, { timeout: 300_000 }, async (t) => {
+    const server = title.includes("kill -9") ? await newServer() : shared
+    const context = await newContext(t, driver, server)
+    if (server !== shared) t.after(() => server.kill())
+    await scenario(context)
   })
 }
+
+// Each further scenario delays the others, and a client long-polls if its first event takes 5 s.
+// The console has one page.
+describe(CLIENT, { concurrency: CLIENT === "console" ? 1 : 5 }, () => {
+  chosen.filter(([title]) => !ALONE.test(title)).forEach(register)
+})
+describe(`${CLIENT}, one at a time`, () => {
+  chosen.filter(([title]) => ALONE.test(title)).forEach(register)
+})
