@@ -29,9 +29,9 @@ import turns from "./turns.mjs"
 import workers from "./workers.mjs"
 import writers from "./writers.mjs"
 
-// The topics with the longest waits start first.
+// The topics with long waits start early. Those of answers need quick responses, so they do not run
+// while the browsers start.
 const TABLE = {
-  answers,
   silence,
   methods,
   retries,
@@ -43,6 +43,7 @@ const TABLE = {
   writers,
   workers,
   turns,
+  answers,
   buckets,
   alarms,
   transactions,
