@@ -761,6 +761,8 @@ const GROUPS = {
       run: `FULL_SIZE=1 ${AGENT_FAULTS}`,
       needs: ["debug", "editors", "typescript_package", "agent_frameworks", "minio"],
       programs: [MINIO],
+      // A worker that stops has two seconds to pause twenty runs.
+      load: "quiet",
       reads: ["sdk/typescript", "sdk/python"],
     },
     processor_time: {
